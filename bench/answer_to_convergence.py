@@ -96,27 +96,27 @@ async def ours(url: str, samples: int, *, sliced: bool, limit: float) -> None:
     from meshkit_chaos.cli import collect_rarely  # noqa: PLC0415  # what is imported counts as memory: only where it is used
     from meshkit_chaos.clock import SystemClock  # noqa: PLC0415
     from meshkit_chaos.journal.record import Record  # noqa: PLC0415
-    from meshkit_chaos.journal.recorder import Recorder  # noqa: PLC0415
-    from meshkit_chaos.judge.estimator import Question, estimate  # noqa: PLC0415
-    from meshkit_chaos.judge.indicators import instants_of, series_of  # noqa: PLC0415
-    from meshkit_chaos.measure.access import SourceSecrets, open_door  # noqa: PLC0415
-    from meshkit_chaos.measure.assembling import Assembler, ClockMap, Schedule  # noqa: PLC0415
-    from meshkit_chaos.measure.exchange import Exchange  # noqa: PLC0415
+    from meshkit_chaos.journal.sample_recorder import Recorder  # noqa: PLC0415
+    from meshkit_chaos.judge.indicator_series import series_of, to_readings  # noqa: PLC0415
+    from meshkit_chaos.judge.recovery_time_estimator import RecoveryQuery, estimate_recovery  # noqa: PLC0415
     from meshkit_chaos.measure.prometheus_api import PrometheusApi  # noqa: PLC0415
-    from meshkit_chaos.measure.source import NoAnswer, RawSeries, SourceWindow  # noqa: PLC0415
-    from meshkit_chaos.scenario.metric_sources import Access  # noqa: PLC0415
+    from meshkit_chaos.measure.round_assembler import ClockMap, RoundAssembler, ScrapeSchedule  # noqa: PLC0415
+    from meshkit_chaos.measure.server_access import SourceSecrets, open_server_client  # noqa: PLC0415
+    from meshkit_chaos.measure.server_session import ServerSession  # noqa: PLC0415
+    from meshkit_chaos.measure.source_api import RawSeries, RequestFailure, SourceWindow  # noqa: PLC0415
+    from meshkit_chaos.scenario.metric_sources import ServerAccess  # noqa: PLC0415
     from meshkit_chaos.slo import Band, Duration, Indicator  # noqa: PLC0415
 
     collect_rarely()  # as the command does it
     folder = Path()
-    access = Access(url=url, timeout=Duration(60 * S))
-    door = open_door(access, secrets=SourceSecrets(folder=folder), folder=folder, variables={})
+    access = ServerAccess(url=url, timeout=Duration(60 * S))
+    door = open_server_client(access, secrets=SourceSecrets(folder=folder), folder=folder, variables={})
     begin, end = BEGIN * S, (BEGIN + samples) * S
     start = begun()
     async with door.client:
-        api = PrometheusApi(Exchange(door, SystemClock()), flavour="prometheus")
+        api = PrometheusApi(ServerSession(door, SystemClock()), flavour="prometheus")
         fetched = await api.raw('{job="mesh"}', SourceWindow(start=begin, end=end))
-    if isinstance(fetched, NoAnswer):
+    if isinstance(fetched, RequestFailure):
         raise SystemExit(fetched.cause)
     said("read", start)
 
@@ -129,11 +129,11 @@ async def ours(url: str, samples: int, *, sliced: bool, limit: float) -> None:
             yield until, [RawSeries(one.labels, one.times[low:high], one.values[low:high]) for one, low, high in cut]
 
     members = {f"m{number}:80": f"m{number}" for number in range(MEMBERS)}
-    assembler = Assembler(Schedule(every=S, lag=0, member_label="instance", members=members), begin=begin)
+    assembler = RoundAssembler(ScrapeSchedule(every=S, lag=0, member_label="instance", members=members), begin=begin)
     recorder, given = Recorder(), 0
     for seen, several in parts(fetched.series):
         assembler.take(several)
-        for round_, timed in assembler.due(seen, ClockMap(offset=0, error=10**6)):
+        for round_, timed in assembler.emit_due_rounds(seen, ClockMap(offset=0, error=10**6)):
             recorder.add_timed(round_, timed)
             given += 1
             if time.perf_counter() - start[0] > limit:
@@ -144,7 +144,7 @@ async def ours(url: str, samples: int, *, sliced: bool, limit: float) -> None:
     record = Record(entries=(), samples=recorder.samples())
     indicator = Indicator(name="one-leader", query="sum(is_leader)", band=Band.parse("== 1"))
     act = begin + samples // 2 * S - S // 2
-    question = Question(
+    question = RecoveryQuery(
         kind="state",
         since=act,
         origin=(act, act + S // 100),
@@ -155,7 +155,7 @@ async def ours(url: str, samples: int, *, sliced: bool, limit: float) -> None:
         until=end,
         ended=end - S,
     )
-    answer = estimate(instants_of(series_of(record, indicator), indicator.band), question)
+    answer = estimate_recovery(to_readings(series_of(record, indicator), indicator.band), question)
     found = getattr(answer, "measurement", None)
     said("judge", start, f"[{found.lo / S:.2f} s, {found.hi / S:.2f} s]" if found and found.hi else str(answer))
 
@@ -215,19 +215,19 @@ async def way(name: str, command: Sequence[str]) -> float:
 
 async def table(series: int, samples: int, *, limit: float, python: str) -> None:
     """Serve the answer, and send each way through it."""
-    from meshkit_chaos.measure.loopback import Answer, Request, serving  # noqa: PLC0415
+    from meshkit_chaos.measure.loopback_server import HttpResponse, Request, serve_on_loopback  # noqa: PLC0415
 
     body = made(series, samples)
     print(f"{series:,} series × {samples:,} samples, {len(body) / 1e6:.0f} MB; aim: {AIM_S:g} s, {AIM_MB} MB")
     print(f"{'way':<14} {'stage':<8} {'CPU s':>7} {'so far':>7} {'wall s':>7} {'peak MB':>8}")
 
-    async def handle(_: Request) -> Answer:
-        return Answer(body=body, headers={"Content-Type": "application/json"})
+    async def handle(_: Request) -> HttpResponse:
+        return HttpResponse(body=body, headers={"Content-Type": "application/json"})
 
     here = [sys.executable, __file__, str(series), str(samples), "--limit", str(limit)]
     with tempfile.TemporaryDirectory() as name:
         theirs, why = client_python(Path(name), python)
-        async with serving(handle) as url:
+        async with serve_on_loopback(handle) as url:
             took: dict[str, float] = {}
             for title in ("json", "floor", "slices", "whole"):
                 took[title] = await way(title, [*here, "--way", title, "--url", url])

@@ -12,9 +12,9 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
-from meshkit_chaos.judge.estimator import Instant, MeasuredInterval, Question, estimate
-from meshkit_chaos.promql import Evaluator, parse, single
-from meshkit_chaos.promql.series import Series, labels_of
+from meshkit_chaos.judge.recovery_time_estimator import MeasuredInterval, Reading, RecoveryQuery, estimate_recovery
+from meshkit_chaos.promql import Evaluator, parser, to_single_number
+from meshkit_chaos.promql.series import Series, make_labels
 from meshkit_chaos.slo import Band
 
 DOCS = Path(__file__).resolve().parents[1] / "docs"
@@ -62,16 +62,16 @@ def errors(at: int) -> float:
 
 def scraped(every: int, phase: int, until: int) -> Samples:
     times = tuple(range(phase, until, every))
-    return Samples(Series(labels_of("errors_total", {"member": "m"}), times, tuple(errors(time) for time in times)))
+    return Samples(Series(make_labels("errors_total", {"member": "m"}), times, tuple(errors(time) for time in times)))
 
 
 def naive(query: str, samples: Samples, *, until: int) -> float:
     """Seconds from the outage's begin until the query is good for good, looked at every second."""
-    evaluator = Evaluator(parse(query))
+    evaluator = Evaluator(parser(query))
     band = Band.parse("<= 0")
     last_bad = BEGAN
     for at in range(BEGAN, until, S):
-        value = single(evaluator.at(samples, at))
+        value = to_single_number(evaluator.at(samples, at))
         if isinstance(value, float) and band.assess(value) == "bad":
             last_bad = at
     return (last_bad + S - BEGAN) / S
@@ -81,10 +81,10 @@ def estimated(samples: Samples, every: int, *, until: int) -> tuple[float, float
     """The estimator's interval from the raw samples, in seconds."""
     times, values = samples.series.times, samples.series.values
     spans = tuple(
-        Instant(tick=later, start=earlier, end=later, state="bad" if after > before else "good")
+        Reading(tick=later, start=earlier, end=later, state="bad" if after > before else "good")
         for earlier, later, before, after in zip(times, times[1:], values, values[1:], strict=False)
     )
-    question = Question(
+    question = RecoveryQuery(
         kind="event",
         since=BEGAN,
         origin=(BEGAN, BEGAN),
@@ -95,7 +95,7 @@ def estimated(samples: Samples, every: int, *, until: int) -> tuple[float, float
         until=until,
         ended=until,
     )
-    found = estimate(spans, question)
+    found = estimate_recovery(spans, question)
     assert isinstance(found, MeasuredInterval)
     assert found.measurement.hi is not None
     return found.measurement.lo / S, found.measurement.hi / S

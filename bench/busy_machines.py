@@ -19,17 +19,17 @@ from pathlib import Path
 import httpx2
 
 from meshkit_chaos.environments.kinds.simulated.environment import SimulatedEnvironment
-from meshkit_chaos.environments.virtual_time import VirtualClock, VirtualTimeLoop, run_virtually
+from meshkit_chaos.environments.virtual_time import VirtualClock, VirtualTimeLoop, run_in_virtual_time
 from meshkit_chaos.execution.targets import sampler_for
 from meshkit_chaos.journal import events as ev
-from meshkit_chaos.journal.machine_series import MACHINE
-from meshkit_chaos.journal.reading import read_record
+from meshkit_chaos.journal.machine_metrics import MACHINE
 from meshkit_chaos.journal.record import Record
+from meshkit_chaos.journal.record_reader import read_record
 from meshkit_chaos.journal.samples import Samples
-from meshkit_chaos.judge.excusing import HAD_ENOUGH
 from meshkit_chaos.judge.judge import judge
+from meshkit_chaos.judge.shortage_exemption import MACHINE_RESOURCES_ID
 from meshkit_chaos.plan import Plan, capabilities_of, make_plan
-from meshkit_chaos.run.runner import Order, run_once
+from meshkit_chaos.run.runner import RunRequest, run_once
 from meshkit_chaos.scenario.load import load_environment, load_scenarios
 
 DOCS = Path(__file__).resolve().parents[1] / "docs"
@@ -37,7 +37,7 @@ sys.path += [str(DOCS), str(DOCS.parent / "tests")]
 
 from parts import part, with_part  # noqa: E402  # a script beside the pages, wherever this one is loaded from
 
-from staged_machine import IDLE, Load, StagedMachine  # noqa: E402  # after the path is set
+from fake_machine import IDLE, FakeMachine, Load  # noqa: E402  # after the path is set
 
 PAGE, MAKER = DOCS / "accuracy.md", "bench/busy_machines.py"
 RUNS = 200
@@ -105,7 +105,7 @@ def spells(kind: str, number: int) -> tuple[Spell, ...]:
         start, lasts = chance.uniform(0.5, 10), chance.uniform(1.5, 6)
         load = {
             "kept busy": Load(others=chance.uniform(0.86, 0.9), members=0.1, held_up=chance.uniform(0.4, 1.0)),
-            "stolen from": Load(others=0.1, host=chance.uniform(0.2, 0.6)),
+            "stolen from": Load(others=0.1, stolen=chance.uniform(0.2, 0.6)),
             "swapping": Load(others=0.3, swapping=chance.uniform(0.3, 0.9), free=0.1),
         }[kind]
         found.append(Spell(start=start, end=start + lasts, after=chance.uniform(0, 2), load=load))
@@ -152,7 +152,7 @@ def recorded(plan: Plan, troubles: tuple[Spell, ...], folder: Path) -> Record:
     clock = VirtualClock(loop)
     mesh = HeldUpMesh(plan.environment, clock, marker="study")
     mesh.now, mesh.troubles = loop, troubles
-    order = Order(
+    order = RunRequest(
         run="study",
         plan=plan,
         folder=folder,
@@ -163,11 +163,11 @@ def recorded(plan: Plan, troubles: tuple[Spell, ...], folder: Path) -> Record:
         environment_class="simulated",
         subject={},
         repeat=1,
-        make_sampler=lambda: sampler_for(plan, mesh, clock, machine=StagedMachine(clock, mesh.load)),
+        make_sampler=lambda: sampler_for(plan, mesh, clock, machine=FakeMachine(clock, mesh.load)),
         readers=(mesh.told,),
         watched=False,
     )
-    run_virtually(loop, run_once(order, clock))
+    run_in_virtual_time(loop, run_once(order, clock))
     return read_record(folder)
 
 
@@ -178,7 +178,7 @@ def told(kind: str, number: int, *, election: str = "1500ms") -> Told:
     rounds = {source: several for source, several in record.samples.rounds.items() if source != MACHINE}
     silent = replace(record, samples=Samples(rounds=rounds, series=record.samples.series))
     verdict = judge(record)
-    named = any(one.id == HAD_ENOUGH and one.verdict != "pass" for one in verdict.findings)
+    named = any(one.id == MACHINE_RESOURCES_ID and one.verdict != "pass" for one in verdict.findings)
     return Told(kind=kind, verdict=verdict.verdict, without=judge(silent).verdict, named=named)
 
 

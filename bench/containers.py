@@ -18,11 +18,11 @@ from msgspec import structs
 
 from meshkit_chaos.campaign.results import read_results
 from meshkit_chaos.clock import SystemClock, ulid
+from meshkit_chaos.environments.command_allowlist import NO_COMMANDS
+from meshkit_chaos.environments.kinds.compose.docker_cli import find_compose
 from meshkit_chaos.environments.kinds.compose.driver import DRIVER
-from meshkit_chaos.environments.kinds.compose.programs import find_compose
 from meshkit_chaos.environments.kinds.driver import EnvironmentRequest
-from meshkit_chaos.environments.permission import NOTHING
-from meshkit_chaos.environments.tool_output import output_of
+from meshkit_chaos.environments.tool_output import capture_output
 from meshkit_chaos.scenario.load import load_environment
 
 ROOT = Path(__file__).resolve().parents[1]
@@ -41,9 +41,9 @@ async def bare() -> tuple[float, float]:
     """Seconds up and down. Members are killed at once, as we do it."""
     compose = (*await find_compose(os.environ), "--project-name=chaos-bench", f"--file={EXAMPLE / 'compose.yaml'}")
     began = now()
-    await output_of((*compose, "up", "--detach"), what="up", env=os.environ)
+    await capture_output((*compose, "up", "--detach"), what="up", env=os.environ)
     up = now()
-    await output_of((*compose, "down", "--volumes", "--timeout=0"), what="down", env=os.environ)
+    await capture_output((*compose, "down", "--volumes", "--timeout=0"), what="down", env=os.environ)
     return up - began, now() - up
 
 
@@ -51,8 +51,10 @@ async def ours(folder: Path) -> tuple[float, float]:
     """The same, with reading the files and collecting logs. Neither side waits for etcd's first election."""
     description = structs.replace(load_environment(DOCUMENT.read_bytes(), path=str(DOCUMENT)).value, ready=None)
     began = now()
-    environment = await DRIVER.prepared(
-        EnvironmentRequest(description=description, folder=folder, id="bench", marker=ulid(CLOCK), given={}, may_run=NOTHING)
+    environment = await DRIVER.prepare(
+        EnvironmentRequest(
+            description=description, folder=folder, id="bench", marker=ulid(CLOCK), variables={}, may_run=NO_COMMANDS
+        )
     )
     try:
         await environment.deploy()

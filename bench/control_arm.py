@@ -17,11 +17,11 @@ from pathlib import Path
 from typing import Final
 
 from meshkit_chaos.campaign.rehearsal import staged
-from meshkit_chaos.judge.blaming import LEVEL, by_chance
-from meshkit_chaos.judge.repeats import blame
+from meshkit_chaos.judge.failure_attribution import SIGNIFICANCE_LEVEL, fisher_p_value
+from meshkit_chaos.judge.repeat_decision import failure_probability
 from meshkit_chaos.scenario.load import load_environment, load_scenarios
 from meshkit_chaos.scenario.model import Repeats
-from meshkit_chaos.scenario.world import World, WorldWindow
+from meshkit_chaos.scenario.simulated_world import World, WorldWindow
 from meshkit_chaos.slo import Duration
 
 DOCS = Path(__file__).resolve().parents[1] / "docs"
@@ -120,7 +120,7 @@ def _told(failed: int, runs: int, without: float) -> float:
     return sum(
         comb(runs, other) * without**other * (1 - without) ** (runs - other)
         for other in range(runs + 1)
-        if by_chance(failed, runs, control_failures=other, control_runs=runs) <= LEVEL
+        if fisher_p_value(failed, runs, control_failures=other, control_runs=runs) <= SIGNIFICANCE_LEVEL
     )
 
 
@@ -141,7 +141,7 @@ def made(found: Mapping[float, tuple[Share, Share]]) -> str:
     lines = [_OPENING, header, "|---" * (3 + len(PLANS)) + "|"]
     for share, (real, other) in found.items():
         rate = (real.failed + other.failed) / (real.decided + other.decided)
-        alone = " | ".join(_percent(blame(plan, rate)) for plan in PLANS)
+        alone = " | ".join(_percent(failure_probability(plan, rate)) for plan in PLANS)
         lines.append(f"| {100 * share:.0f} % of the time | {_said(real)} | {_said(other)} | {alone} |")
     return "\n".join(lines) + "\n" + exact()
 
@@ -177,7 +177,7 @@ The last four columns show how often the scenario fails with different `repeats`
 `fail_at: 2` and `up_to: 3`. Without control runs, each of these failures would appear to be caused by the harmless fault.
 """
 _EXACT = f"""
-With control runs, a failure is attributed to a harmless fault in at most {100 * LEVEL:.0f} % of cases, for any system.
+With control runs, a failure is attributed to a harmless fault in at most {100 * SIGNIFICANCE_LEVEL:.0f} % of cases, for any system.
 
 The next table shows the exact probability that a failure is attributed to the fault. A *harmful* fault makes the objective fail
 in every run. The *background* rate is the share of runs in which the objective fails without the fault.

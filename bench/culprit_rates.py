@@ -16,10 +16,10 @@ from typing import Final, NamedTuple
 
 from git_bayesect import Bisector
 
-from meshkit_chaos.culprit.trials import StrikeAim
+from meshkit_chaos.bisect.trials import InjectionPoint
 
 ROOT = Path(__file__).resolve().parents[1]
-sys.path.append(str(ROOT / "tests" / "culprit"))
+sys.path.append(str(ROOT / "tests" / "bisect"))
 import made_up_histories as made_up  # noqa: E402  # the histories of the tests
 
 HISTORIES: Final = {"hangs": 200, "slower": 200, "moment": 200, "noisy": 50, "machine": 50}
@@ -46,7 +46,7 @@ def ours(world: made_up.Planted, chance: random.Random) -> Answer:
 
 def fails(world: made_up.Planted, commit: int, chance: random.Random) -> bool:
     """One `meshkit-chaos run`, at whatever moment it draws."""
-    return world.mesh(commit, StrikeAim(seed=0, moment=chance.randrange(made_up.WINDOW))).failed
+    return world.mesh(commit, InjectionPoint(seed=0, moment=chance.randrange(made_up.WINDOW))).failed
 
 
 def halving(world: made_up.Planted, chance: random.Random, *, repeats: int) -> Answer:

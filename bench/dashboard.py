@@ -36,19 +36,19 @@ from postgres_server import server  # noqa: E402  # the tests' folders come firs
 from meshkit_chaos.clock import ManualClock, SystemClock  # noqa: E402  # as above
 from meshkit_chaos.dashboard.cache.background_gate import BackgroundGate  # noqa: E402  # as above
 from meshkit_chaos.dashboard.cache.query_cache import CachedReader  # noqa: E402  # as above
-from meshkit_chaos.dashboard.export import export  # noqa: E402  # as above
-from meshkit_chaos.dashboard.monitoring.feeds import Feeds  # noqa: E402  # as above
-from meshkit_chaos.dashboard.server.api import ENDPOINTS, Api, answer  # noqa: E402  # as above
+from meshkit_chaos.dashboard.data_sources import DashboardSettings, DataSources  # noqa: E402  # as above
+from meshkit_chaos.dashboard.monitoring.status_feeds import StatusFeeds  # noqa: E402  # as above
+from meshkit_chaos.dashboard.server.api import ENDPOINTS, Api, call_endpoint  # noqa: E402  # as above
 from meshkit_chaos.dashboard.server.serving import GARBAGE  # noqa: E402  # the tests' folders come first
-from meshkit_chaos.dashboard.server.thread_safety import build_types  # noqa: E402  # as above
+from meshkit_chaos.dashboard.server.thread_safety import preload_msgspec_types  # noqa: E402  # as above
 from meshkit_chaos.dashboard.shared import paths  # noqa: E402  # as above
 from meshkit_chaos.dashboard.site import Site  # noqa: E402  # as above
-from meshkit_chaos.dashboard.sources import DashboardSettings, Sources  # noqa: E402  # as above
-from meshkit_chaos.gate.load import load_policy  # noqa: E402  # as above
-from meshkit_chaos.history.changed import changed_since  # noqa: E402  # as above
+from meshkit_chaos.dashboard.static_export import export_site  # noqa: E402  # as above
+from meshkit_chaos.gate.policy_loader import load_policy  # noqa: E402  # as above
+from meshkit_chaos.history.change_tracking import changed_since  # noqa: E402  # as above
 from meshkit_chaos.history.database import Database, open_postgres, open_sqlite  # noqa: E402  # as above
-from meshkit_chaos.history.overview import Overview  # noqa: E402  # as above
-from meshkit_chaos.slo.codec import encode  # noqa: E402  # as above
+from meshkit_chaos.history.overview_reader import DatabaseOverview  # noqa: E402  # as above
+from meshkit_chaos.json_codec import encode  # noqa: E402  # as above
 
 POLICY = b"""version: 1
 match: commit
@@ -68,7 +68,7 @@ def main() -> None:
     parser.add_argument("--pages", type=int, default=40, help="so many different pages of each kind")
     parser.add_argument("--export", type=int, default=0, metavar="RUNS", help="also export so many runs as files")
     options = parser.parse_args()
-    build_types()
+    preload_msgspec_types()
     gc.set_threshold(*GARBAGE)  # as the server does
     many = ManyNights(options.runs, scenarios=options.scenarios)
     with tempfile.TemporaryDirectory() as scratch:
@@ -145,22 +145,22 @@ def _together(nights: Iterable[Rows]) -> Iterator[tuple[str, list[tuple[Any, ...
         yield table, [row for one in held for row in one[table]]
 
 
-def made_of(database: Database, many: ManyNights, *, remember: bool = True) -> Sources:
+def made_of(database: Database, many: ManyNights, *, remember: bool = True) -> DataSources:
     clock = ManualClock(wall_ns=many.now)
     policy = load_policy(POLICY, path="chaos-gate.yaml").value
     assert policy is not None
     settings = DashboardSettings(project="mesh", policy=policy, compare="https://forge.example/c/{last}...{first}", served=True)
-    plain = Overview(database)
+    plain = DatabaseOverview(database)
     reader = CachedReader(plain, database.state, partial(changed_since, database)) if remember else plain
-    return Sources(reader=reader, settings=settings, clock=clock, gate=BackgroundGate(database.state, SystemClock()))
+    return DataSources(reader=reader, settings=settings, clock=clock, gate=BackgroundGate(database.state, SystemClock()))
 
 
 Made = Callable[[], bytes | None]
 
 
-def questions(sources: Sources, many: ManyNights, *, count: int) -> dict[str, list[Made]]:
+def questions(sources: DataSources, many: ManyNights, *, count: int) -> dict[str, list[Made]]:
     """By kind, what is asked: different pages where there are different ones."""
-    site, feeds = Site(sources), Feeds(sources)
+    site, feeds = Site(sources), StatusFeeds(sources)
     api, chance = Api(sources.reader, feeds, sources.evidence), random.Random(7)
     scenarios = chance.sample(many.names, min(count, len(many.names)))
     nights = [chance.randrange(many.nights) for _ in range(count)]
@@ -172,19 +172,19 @@ def questions(sources: Sources, many: ManyNights, *, count: int) -> dict[str, li
         return lambda: _bytes(site.page(path, asked))
 
     def endpoint(number: int, **asked: str) -> Made:
-        return lambda: encode(answer(api, ENDPOINTS[number], asked))
+        return lambda: encode(call_endpoint(api, ENDPOINTS[number], asked))
 
     overviews = (paths.READINESS, paths.GRID, paths.COVERAGE, paths.COMPARE, paths.GATE, paths.BINARIES, paths.DELIVERIES)
     return {
         **{path: [page(path)] * count for path in overviews},
-        "scenario/…": [page(paths.scenario(one)) for one in scenarios],
-        "invocation/…": [page(paths.invocation(one)) for one in invocations],
-        "run/… (from the index)": [page(paths.run(one)) for one in runs],
+        "scenario/…": [page(paths.scenario_page(one)) for one in scenarios],
+        "invocation/…": [page(paths.invocation_page(one)) for one in invocations],
+        "run/… (from the index)": [page(paths.run_page(one)) for one in runs],
         "compare.html?before=&after=": [page(paths.COMPARE, before=one, after=other) for one, other in pairwise(invocations)],
         "/metrics": [lambda: feeds.metrics().encode()] * count,
-        "/badge/release.svg": [lambda: _bytes(feeds.badge("release.svg"))] * count,
-        "/badge/module/….svg": [lambda: _bytes(feeds.badge("module/gossip-core.svg"))] * count,
-        "/badge/scenario/….svg": [lambda one=one: _bytes(feeds.badge(f"scenario/{one}.svg")) for one in scenarios],
+        "/badge/release.svg": [lambda: _bytes(feeds.render_badge_at("release.svg"))] * count,
+        "/badge/module/….svg": [lambda: _bytes(feeds.render_badge_at("module/gossip-core.svg"))] * count,
+        "/badge/scenario/….svg": [lambda one=one: _bytes(feeds.render_badge_at(f"scenario/{one}.svg")) for one in scenarios],
         "/api/v1/scenarios": [endpoint(0)] * count,
         "/api/v1/invocations": [endpoint(1, before=str(at)) for at in ats],
         "/api/v1/invocations/…": [endpoint(2, invocation=one) for one in invocations],
@@ -203,7 +203,7 @@ def tell_pages(database: Database, many: ManyNights, *, count: int) -> None:
     print(f"{'page':<30} {'anew ms':>8} {'ingest cpu p95':>14} {'p50 ms':>8} {'p95 ms':>8} {names} {'kB':>7}  gzip kB")
     sources = made_of(database, many)
     began = time.perf_counter()
-    while not sources.gate_answer().current:  # it waits by itself
+    while not sources.decision_snapshot().current:  # it waits by itself
         pass
     print(f"the gate decided in {time.perf_counter() - began:.1f} s, beside the pages")
     for kind, several in questions(sources, many, count=count).items():
@@ -230,7 +230,7 @@ def ninety_fifth(times: list[float]) -> float:
     return sorted(times)[min(len(times) - 1, round(0.95 * len(times)))]
 
 
-def after_ingests(sources: Sources, database: Database, many: ManyNights, *, count: int) -> dict[str, str]:
+def after_ingests(sources: DataSources, database: Database, many: ManyNights, *, count: int) -> dict[str, str]:
     """By kind, what pages take in ms after one more ingest each (processor p95, p50, p95); the gate decides beside them."""
     took: dict[str, list[float]] = {}
     used: dict[str, list[float]] = {}
@@ -245,7 +245,7 @@ def after_ingests(sources: Sources, database: Database, many: ManyNights, *, cou
             took.setdefault(kind, []).append((time.perf_counter() - began) * 1000)
             used.setdefault(kind, []).append((time.thread_time() - began_cpu) * 1000)
         ingests.undo()
-    while not sources.gate_answer().current:  # else it would go on deciding beside what is measured next
+    while not sources.decision_snapshot().current:  # else it would go on deciding beside what is measured next
         pass
     return {
         kind: f"{ninety_fifth(used[kind]):14.1f} {statistics.median(took[kind]):8.1f} {ninety_fifth(took[kind]):8.1f}"
@@ -253,7 +253,7 @@ def after_ingests(sources: Sources, database: Database, many: ManyNights, *, cou
     }
 
 
-def tell_anew(sources: Sources, many: ManyNights) -> dict[str, float]:
+def tell_anew(sources: DataSources, many: ManyNights) -> dict[str, float]:
     """How long the first page of each kind takes, in ms; without those that would wait for the gate."""
     first = {}
     for kind, several in questions(sources, many, count=2).items():
@@ -261,7 +261,7 @@ def tell_anew(sources: Sources, many: ManyNights) -> dict[str, float]:
             began = time.perf_counter()
             several[-1]()
             first[kind] = (time.perf_counter() - began) * 1000
-    while not sources.gate_answer().current:  # else it would go on deciding beside what is measured next
+    while not sources.decision_snapshot().current:  # else it would go on deciding beside what is measured next
         pass
     return first
 
@@ -269,7 +269,7 @@ def tell_anew(sources: Sources, many: ManyNights) -> dict[str, float]:
 def tell_export(many: ManyNights, scratch: Path) -> None:
     with filled(many, scratch / "small", postgres=False) as database:
         began, began_cpu = time.perf_counter(), time.process_time()
-        pages = export(Site(made_of(database, many)), scratch / "site", progress=lambda _: None)
+        pages = export_site(Site(made_of(database, many)), scratch / "site", progress=lambda _: None)
         took, used = time.perf_counter() - began, time.process_time() - began_cpu
     files = [file.stat().st_size for file in (scratch / "site").rglob("*.html")]
     first = (scratch / "site" / paths.READINESS).stat().st_size

@@ -17,7 +17,7 @@ from meshkit_chaos.cli.demo import as_simulated
 from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.execution.targets import SimulatedPlace, Talk
 from meshkit_chaos.journal import events as ev
-from meshkit_chaos.journal.reading import read_record
+from meshkit_chaos.journal.record_reader import read_record
 from meshkit_chaos.journal.store import Journal
 from meshkit_chaos.plan import make_plan
 from meshkit_chaos.scenario.environment import EnvironmentDescription

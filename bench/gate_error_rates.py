@@ -15,9 +15,9 @@ from pathlib import Path
 
 from msgspec import structs
 
-from meshkit_chaos.gate.comparing import ObjectiveSample, compare_samples
-from meshkit_chaos.gate.exact_tests import Span
+from meshkit_chaos.gate.exact_statistics import TimeInterval
 from meshkit_chaos.gate.policy import Alternative, Baseline, Regression
+from meshkit_chaos.gate.release_comparison import ObjectiveSample, compare_samples
 from meshkit_chaos.slo import Duration, Ratio
 
 DOCS = Path(__file__).resolve().parents[1] / "docs"
@@ -38,7 +38,7 @@ STRICT = Regression(
 )
 """No floor, no dead band: the tests alone. What a policy adds to them can only lower the rate of false alarms."""
 
-Times = Callable[[random.Random, int, int], list[Span]]
+Times = Callable[[random.Random, int, int], list[TimeInterval]]
 """Draws so many times for a release (0 is the subject, 1 the release before it, and so on)."""
 
 
@@ -59,38 +59,41 @@ class World:
     exchangeable: bool = True
 
 
-def exact(value: float) -> Span:
-    return Span(round(value), round(value))
+def exact(value: float) -> TimeInterval:
+    return TimeInterval(round(value), round(value))
 
 
-def even(chance: random.Random, release: int, runs: int) -> list[Span]:
+def even(chance: random.Random, release: int, runs: int) -> list[TimeInterval]:
     """Log-normal around a second, each measured exactly."""
     del release
     return [exact(1000 * MS * chance.lognormvariate(0, 0.3)) for _ in range(runs)]
 
 
-def scraped(chance: random.Random, release: int, runs: int) -> list[Span]:
+def scraped(chance: random.Random, release: int, runs: int) -> list[TimeInterval]:
     """The same, seen by rounds of 200 ms: intervals."""
-    return [Span(one.lo // (200 * MS) * 200 * MS, (one.lo // (200 * MS) + 1) * 200 * MS) for one in even(chance, release, runs)]
+    return [
+        TimeInterval(one.lo // (200 * MS) * 200 * MS, (one.lo // (200 * MS) + 1) * 200 * MS)
+        for one in even(chance, release, runs)
+    ]
 
 
-def tied(chance: random.Random, release: int, runs: int) -> list[Span]:
+def tied(chance: random.Random, release: int, runs: int) -> list[TimeInterval]:
     """Whole seconds: nearly all are ties."""
     del release
     return [exact(chance.choice([1, 1, 1, 2, 3]) * 1000 * MS) for _ in range(runs)]
 
 
-def censored(chance: random.Random, release: int, runs: int) -> list[Span]:
+def censored(chance: random.Random, release: int, runs: int) -> list[TimeInterval]:
     """One in five did not end while it was watched."""
-    return [Span(one.lo, None) if chance.random() < 0.2 else one for one in even(chance, release, runs)]
+    return [TimeInterval(one.lo, None) if chance.random() < 0.2 else one for one in even(chance, release, runs)]
 
 
-def creeping(chance: random.Random, release: int, runs: int) -> list[Span]:
+def creeping(chance: random.Random, release: int, runs: int) -> list[TimeInterval]:
     """Every release 10 % slower than the one before, through no fault of its own: drift."""
     return [exact(one.lo * 1.1**-release) for one in even(chance, release, runs)]
 
 
-def moody(chance: random.Random, release: int, runs: int) -> list[Span]:
+def moody(chance: random.Random, release: int, runs: int) -> list[TimeInterval]:
     """Each release is measured on a day of its own, and days differ by 30 %: runs of one release are alike."""
     day = chance.lognormvariate(0, 0.3)
     return [exact(one.lo * day) for one in even(chance, release, runs)]

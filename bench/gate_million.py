@@ -13,12 +13,12 @@ from pathlib import Path
 
 from history_million import SCENARIOS, START, fill
 
-from meshkit_chaos.gate.decide import decide
-from meshkit_chaos.gate.evidence import gather
-from meshkit_chaos.gate.load import load_policy
-from meshkit_chaos.gate.subject import Subject
+from meshkit_chaos.gate.evidence import gather_evidence
+from meshkit_chaos.gate.policy_evaluation import decide
+from meshkit_chaos.gate.policy_loader import load_policy
+from meshkit_chaos.gate.release_candidate import Subject
 from meshkit_chaos.history.database import open_sqlite
-from meshkit_chaos.history.reading import IndexReader
+from meshkit_chaos.history.index_reader import IndexReader
 
 POLICIES = {
     "by commit": "match: commit\nrequirements:\n  - {id: all, scenarios: ['*']}\n",
@@ -48,7 +48,7 @@ def main(results: int, folder: Path) -> None:
         used: list[float] = []
         for _ in range(5):
             begun, begun_cpu = time.perf_counter(), time.process_time()
-            decision = decide(policy, gather(reader, policy, subject, now=now), subject=subject, now=now)
+            decision = decide(policy, gather_evidence(reader, policy, subject, now=now), subject=subject, now=now)
             took.append(time.perf_counter() - begun)
             used.append(time.process_time() - begun_cpu)
         wall, cpu = statistics.median(took) * 1000, statistics.median(used) * 1000

@@ -17,11 +17,11 @@ from functools import partial
 from pathlib import Path
 
 from meshkit_chaos.clock import SystemClock
+from meshkit_chaos.history.data_model import ResultQuery
 from meshkit_chaos.history.database import open_sqlite
 from meshkit_chaos.history.file_store import FolderStore
-from meshkit_chaos.history.index import History
-from meshkit_chaos.history.model import Ask
-from meshkit_chaos.history.tables import runs
+from meshkit_chaos.history.index_tables import runs
+from meshkit_chaos.history.repository import History
 
 SCENARIOS = [f"scenario-{number:02d}" for number in range(20)]
 SECOND = 10**9
@@ -81,25 +81,27 @@ def measured(name: str, ask: Callable[[], object], *, times: int = 20) -> None:
     print(f"{name:<58} {size:>7} {took[0]:>9.1f} {min(took):>7.1f} {statistics.median(took):>9.1f}")
 
 
-def questions(newest: int) -> dict[str, Ask]:
+def questions(newest: int) -> dict[str, ResultQuery]:
     """What a gate and a trend ask of results."""
     names = tuple(SCENARIOS)
     week_ago = START + newest * 600 * SECOND - 7 * 86400 * SECOND
     return {
-        "gate: 20 scenarios of one commit, newest 3": Ask(scenarios=names, subject={"commit": f"{newest - 3:040x}"}, newest=3),
-        "gate: 20 scenarios, newest 3 on main": Ask(scenarios=names, subject={"branch": "main"}, newest=3),
-        "gate: 20 scenarios, last good": Ask(scenarios=names, verdicts=("pass",), newest=1),
-        "gate: 20 scenarios, last good before the newest week": Ask(
+        "gate: 20 scenarios of one commit, newest 3": ResultQuery(
+            scenarios=names, subject={"commit": f"{newest - 3:040x}"}, newest=3
+        ),
+        "gate: 20 scenarios, newest 3 on main": ResultQuery(scenarios=names, subject={"branch": "main"}, newest=3),
+        "gate: 20 scenarios, last good": ResultQuery(scenarios=names, verdicts=("pass",), newest=1),
+        "gate: 20 scenarios, last good before the newest week": ResultQuery(
             scenarios=names, verdicts=("pass",), newest=1, before=week_ago
         ),
-        "gate: 20 scenarios of a commit nobody tested": Ask(scenarios=names, subject={"commit": "none"}, newest=3),
-        "gate: 20 scenarios, last invalid one (there is none)": Ask(scenarios=names, verdicts=("invalid",), newest=1),
-        "baseline: 20 scenarios, newest 30 passes of a class": Ask(
+        "gate: 20 scenarios of a commit nobody tested": ResultQuery(scenarios=names, subject={"commit": "none"}, newest=3),
+        "gate: 20 scenarios, last invalid one (there is none)": ResultQuery(scenarios=names, verdicts=("invalid",), newest=1),
+        "baseline: 20 scenarios, newest 30 passes of a class": ResultQuery(
             scenarios=names, environment_class="lab-3", verdicts=("pass",), newest=30
         ),
-        "baseline: 20 scenarios of a class that is new": Ask(scenarios=names, environment_class="new", newest=30),
-        "trend: one scenario, newest 20": Ask(scenarios=names[:1], newest=20, invalidated=True),
-        "trend: one scenario, newest 1000": Ask(scenarios=names[:1], newest=1000, invalidated=True),
+        "baseline: 20 scenarios of a class that is new": ResultQuery(scenarios=names, environment_class="new", newest=30),
+        "trend: one scenario, newest 20": ResultQuery(scenarios=names[:1], newest=20, invalidated=True),
+        "trend: one scenario, newest 1000": ResultQuery(scenarios=names[:1], newest=1000, invalidated=True),
     }
 
 

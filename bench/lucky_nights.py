@@ -13,16 +13,16 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from meshkit_chaos.dashboard.changes.lasting_changes import lasting_changes, runs_in_order
-from meshkit_chaos.gate.answer import answer
-from meshkit_chaos.gate.load import load_policy
-from meshkit_chaos.gate.mending import STRIKES
+from meshkit_chaos.dashboard.changes.lasting_changes import find_lasting_changes, runs_oldest_first
+from meshkit_chaos.gate.decision_pipeline import evaluate_gate
+from meshkit_chaos.gate.fix_confirmation import REQUIRED_PASSES
 from meshkit_chaos.gate.overrides import Overrides
-from meshkit_chaos.gate.subject import Subject
-from meshkit_chaos.history.memory import MemoryHistory
-from meshkit_chaos.history.model import PastInvocation, PastObjective, PastRun, PastScenario
+from meshkit_chaos.gate.policy_loader import load_policy
+from meshkit_chaos.gate.release_candidate import Subject
+from meshkit_chaos.history.data_model import PastInvocation, PastObjective, PastRun, PastScenario
+from meshkit_chaos.history.in_memory import MemoryHistory
 from meshkit_chaos.judge.verdict import VerdictName
-from meshkit_chaos.plan import drawn_moment, seed_of_night
+from meshkit_chaos.plan import seed_of_night, seeded_injection_offset
 from meshkit_chaos.slo import Duration
 
 DOCS = Path(__file__).resolve().parents[1] / "docs"
@@ -68,7 +68,7 @@ def night(kind: Nights, number: int, lease: float, begun: float, chance: random.
     """The runs of a night, up to the first that fails."""
     runs: list[PastRun] = []
     for repeat in range(kind.strikes):
-        moment = drawn_moment(Duration(WINDOW), seed=seed_of_night(number) + repeat).ns if kind.spread else None
+        moment = seeded_injection_offset(Duration(WINDOW), seed=seed_of_night(number) + repeat).ns if kind.spread else None
         point = begun + chance.uniform(0, 0.4) if kind.restarted else chance.uniform(0, 100)
         took = leaderless(lease, point + (moment or 0) / SECOND, chance)
         runs.append(ran(f"N{number}R{repeat}", repeat, took, moment))
@@ -128,7 +128,7 @@ def history(kind: Nights, seed: int, leases: Sequence[float]) -> list[PastScenar
 
 def told(results: Sequence[PastScenario]) -> bool:
     """Whether the scenario's page says that it fails more often, or takes longer, than it did."""
-    return any(one.up for one in lasting_changes(runs_in_order(results[::-1])).shifts)
+    return any(one.up for one in find_lasting_changes(runs_oldest_first(results[::-1])).shifts)
 
 
 def opened(results: Sequence[PastScenario]) -> bool:
@@ -143,7 +143,7 @@ def opened(results: Sequence[PastScenario]) -> bool:
         for one in results
     ]  # fmt: skip
     subject = Subject(pairs=newest.subject)
-    return answer(MemoryHistory(began, results), POLICY, subject, newest.at + SECOND, Overrides()).open
+    return evaluate_gate(MemoryHistory(began, results), POLICY, subject, newest.at + SECOND, Overrides()).open
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -176,7 +176,9 @@ def seen(kind: Nights, *, histories: int = HISTORIES) -> Seen:
 def false_alarms(kind: Nights, lease: float, *, histories: int = STEADY) -> int:
     """On how many pages something is said to have changed, though the mesh was the same in every night."""
     leases = [lease] * (GOOD + BAD)
-    return sum(bool(lasting_changes(runs_in_order(history(kind, seed, leases)[::-1])).shifts) for seed in range(histories))
+    return sum(
+        bool(find_lasting_changes(runs_oldest_first(history(kind, seed, leases)[::-1])).shifts) for seed in range(histories)
+    )
 
 
 def nights_shut(kind: Nights, *, histories: int = HISTORIES) -> float:
@@ -240,9 +242,9 @@ _ALARMS = f"""
 injection window. At most 1 % of the dashboard's scenario pages should report a change. Each row uses {STEADY:,} histories.
 """
 _MENDED = f"""
-**After a fix.** The gate opens again after {STRIKES} runs in a row have passed. If a bug that affects one injection offset in
-four is still present, that many runs pass in only {percent(0.75**STRIKES)} of cases. To avoid waiting for the nightly runs, run
-`meshkit-chaos run SCENARIO --repeat {STRIKES} --spread 10s`.
+**After a fix.** The gate opens again after {REQUIRED_PASSES} runs in a row have passed. If a bug that affects one injection offset in
+four is still present, that many runs pass in only {percent(0.75**REQUIRED_PASSES)} of cases. To avoid waiting for the nightly runs, run
+`meshkit-chaos run SCENARIO --repeat {REQUIRED_PASSES} --spread 10s`.
 """
 
 if __name__ == "__main__":

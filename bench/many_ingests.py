@@ -7,10 +7,10 @@ from __future__ import annotations
 
 from msgspec import structs
 
-from meshkit_chaos.history import writing
+from meshkit_chaos.history import index_writes
+from meshkit_chaos.history.data_model import PastInvocation, PastScenario
 from meshkit_chaos.history.database import Database
-from meshkit_chaos.history.model import PastInvocation, PastScenario
-from meshkit_chaos.history.overview import Overview
+from meshkit_chaos.history.overview_reader import DatabaseOverview
 
 _MINUTE = 60 * 10**9
 
@@ -20,7 +20,7 @@ class ManyIngests:
 
     def __init__(self, database: Database) -> None:
         self._database, self._names = database, list[str]()
-        reader = Overview(database)
+        reader = DatabaseOverview(database)
         found = reader.invocation(reader.newest(1)[0].invocation)
         assert found is not None, "it was the newest one"
         self._invocation, self._results = found
@@ -33,7 +33,7 @@ class ManyIngests:
         invocation = structs.replace(self._invocation, invocation=name, at=at, subject=subject)
         results = [self._later(one, invocation) for one in self._results]
         with self._database.writing() as connection:
-            writing.put(connection, invocation, results, bundle=name)
+            index_writes.put_invocation(connection, invocation, results, bundle=name)
 
     def _later(self, one: PastScenario, of: PastInvocation) -> PastScenario:
         runs = tuple(structs.replace(run, run=f"{of.invocation[-6:]}{run.run[6:]}") for run in one.runs)
@@ -43,5 +43,5 @@ class ManyIngests:
         """Take out whatever was taken in."""
         with self._database.writing() as connection:
             for name in self._names:
-                writing.drop(connection, name)
+                index_writes.delete_invocation(connection, name)
         self._names.clear()

@@ -13,11 +13,11 @@ from dataclasses import dataclass
 from math import ceil
 from pathlib import Path
 
-from meshkit_chaos.gate.comparing import ObjectiveSample, compare_samples
-from meshkit_chaos.gate.exact_tests import Span
+from meshkit_chaos.gate.exact_statistics import TimeInterval
 from meshkit_chaos.gate.policy import Alternative, Baseline, Regression
-from meshkit_chaos.judge.repeats import blame
-from meshkit_chaos.plan import drawn_moment, seed_of_night
+from meshkit_chaos.gate.release_comparison import ObjectiveSample, compare_samples
+from meshkit_chaos.judge.repeat_decision import failure_probability
+from meshkit_chaos.plan import seed_of_night, seeded_injection_offset
 from meshkit_chaos.scenario.model import Repeats
 from meshkit_chaos.slo import Duration, Ratio
 
@@ -62,7 +62,7 @@ class Mesh:
     def phases(self, window: int, seeds: Sequence[int]) -> Iterator[float]:
         """Where in the cycle, from 0 to 1, runs with these seeds strike."""
         for seed in seeds:
-            moment = drawn_moment(Duration(window * SECOND), seed=seed).ns / SECOND
+            moment = seeded_injection_offset(Duration(window * SECOND), seed=seed).ns / SECOND
             yield (self.offset + moment + 0.2 * self.chance.random()) % self.cycle / self.cycle
 
 
@@ -128,7 +128,7 @@ def false_alarms(one: Comparing, cycle: int, *, count: int = MESHES) -> float:
 def sample(phases: Iterator[float]) -> ObjectiveSample:
     """Times as rounds of 200 ms see them; those over the limit are failures."""
     times = [8 - 5 * phase for phase in phases]
-    spans = (Span(int(time / 0.2) * SECOND // 5, (int(time / 0.2) + 1) * SECOND // 5) for time in times if time <= 7)
+    spans = (TimeInterval(int(time / 0.2) * SECOND // 5, (int(time / 0.2) + 1) * SECOND // 5) for time in times if time <= 7)
     return ObjectiveSample(runs=len(times), failures=sum(time > 7 for time in times), times=tuple(spans))
 
 
@@ -178,7 +178,7 @@ def _repeat_table() -> Iterator[str]:
         for share in (0.1, 0.5):
             spread = _range(blamed(plan, share, cycle, 10) for cycle in range(1, 11))
             words = f"up to {plan.up_to}, fail at {plan.fail_at}"
-            row = (blame(plan, share), blamed(plan, share, 8, 0))
+            row = (failure_probability(plan, share), blamed(plan, share, 8, 0))
             yield f"| {words} | {_percent(share)} | {' | '.join(map(_percent, row))} | {spread} |"
 
 

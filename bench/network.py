@@ -21,9 +21,9 @@ from pathlib import Path
 from typing import Any, Final
 
 from meshkit_chaos.faults import LinkPolicy, Shape, Unshape
-from meshkit_chaos.network.addresses import addresses
-from meshkit_chaos.network.lab import Lab
-from meshkit_chaos.scenario.environment import Network
+from meshkit_chaos.network.addresses import assign_addresses
+from meshkit_chaos.network.isolated_network import IsolatedNetwork
+from meshkit_chaos.scenario.environment import NetworkSettings
 from meshkit_chaos.slo import Duration, Ratio
 
 PORT: Final = 7000
@@ -34,10 +34,10 @@ HEADERS: Final = 28  # of IPv4 and UDP
 
 
 @asynccontextmanager
-async def running(network: Network) -> AsyncIterator[Lab]:
+async def running(network: NetworkSettings) -> AsyncIterator[IsolatedNetwork]:
     """A lab of two places, for a while."""
     with tempfile.TemporaryDirectory() as folder:
-        lab = Lab(Path(folder), addresses(folder, LINK))
+        lab = IsolatedNetwork(Path(folder), assign_addresses(folder, LINK))
         process, _ = await lab.start(network, variables={})
         try:
             yield lab
@@ -62,9 +62,9 @@ class Heard:
         return sorted(self.late)[min(len(self.late) - 1, int(share * len(self.late)))] * 1000
 
 
-async def heard(lab: Lab, count: int, *, every_s: float, size: int = 100) -> Heard:
+async def heard(lab: IsolatedNetwork, count: int, *, every_s: float, size: int = 100) -> Heard:
     """Send so many datagrams at equal distances and listen until nothing comes any more."""
-    sender, receiver = await lab.door("a", "udp"), await lab.door("b", "udp")
+    sender, receiver = await lab.open_socket("a", "udp"), await lab.open_socket("b", "udp")
     receiver.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, BUFFER)
     to = lab.addresses["b"], PORT
     receiver.bind(to)
@@ -104,7 +104,7 @@ def interval(hits: int, of: int) -> tuple[float, float]:
     return middle - half, middle + half
 
 
-async def accuracy(lab: Lab) -> AsyncIterator[str]:
+async def accuracy(lab: IsolatedNetwork) -> AsyncIterator[str]:
     yield f"{'asked for':<28}{'measured':<46}within"
     plain = await heard(lab, 1000, every_s=0.001)
     yield f"{'nothing':<28}{f'{plain.at(0.5):.3f} ms p50, {plain.at(0.99):.3f} ms p99, {len(plain.late)} of 1000':<46}-"
@@ -137,7 +137,7 @@ def _row(asked: str, measured: str, within: str, ok: bool) -> str:
     return f"{asked:<28}{measured:<46}{within:<18}{'yes' if ok else 'NO'}"
 
 
-async def instants(lab: Lab, times: int) -> str:
+async def instants(lab: IsolatedNetwork, times: int) -> str:
     """How long it takes to shape and to lift."""
     spans = []
     for _ in range(times):
@@ -149,10 +149,10 @@ async def instants(lab: Lab, times: int) -> str:
     return f"shape and lift: {statistics.median(spans):.2f} ms p50, {late:.2f} ms p99 (aim: p99 under 20 ms)"
 
 
-async def throughput(lab: Lab, seconds: float) -> float:
+async def throughput(lab: IsolatedNetwork, seconds: float) -> float:
     """TCP from a to b, as fast as it goes, in Gbit/s."""
     loop = asyncio.get_running_loop()
-    listener, sender = await lab.door("b"), await lab.door("a")
+    listener, sender = await lab.open_socket("b"), await lab.open_socket("a")
     listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
     listener.bind((lab.addresses["b"], PORT))
     listener.listen()
@@ -180,10 +180,10 @@ async def throughput(lab: Lab, seconds: float) -> float:
     return gbit
 
 
-async def round_trips(lab: Lab, times: int) -> str:
+async def round_trips(lab: IsolatedNetwork, times: int) -> str:
     """TCP there and back through the switch, blocking, in microseconds."""
     loop = asyncio.get_running_loop()
-    listener, sender = await lab.door("b"), await lab.door("a")
+    listener, sender = await lab.open_socket("b"), await lab.open_socket("a")
     listener.bind((lab.addresses["b"], PORT + 1))
     listener.listen()
     await loop.sock_connect(sender, (lab.addresses["b"], PORT + 1))
@@ -215,13 +215,13 @@ async def round_trips(lab: Lab, times: int) -> str:
 
 async def report(backend: str, *, seconds: float, say: Callable[[str], None]) -> None:
     say(f"load average {os.getloadavg()[0]:.1f} on {os.cpu_count()} processors; backend {backend}")
-    async with running(Network(backend=backend)) as lab:  # type: ignore[arg-type]  # of three
+    async with running(NetworkSettings(backend=backend)) as lab:  # type: ignore[arg-type]  # of three
         async for line in accuracy(lab):
             say(line)
         say(await instants(lab, 500))
         say(await round_trips(lab, 3000))
     for mtu in (1500, 9000, 65_521):
-        async with running(Network(mtu=mtu, backend=backend)) as lab:  # type: ignore[arg-type]  # as above
+        async with running(NetworkSettings(mtu=mtu, backend=backend)) as lab:  # type: ignore[arg-type]  # as above
             plain = await throughput(lab, seconds)
             await lab.change(shaped(delay=Duration(10**6)))
             say(

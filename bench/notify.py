@@ -20,7 +20,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 TESTS = Path(__file__).parents[1] / "tests"
-sys.path[:0] = [str(TESTS / room) for room in ("deliver", "history", "run")]
+sys.path[:0] = [str(TESTS / room) for room in ("notify", "history", "run")]
 
 import bucket_server  # noqa: E402  # the tests' folders come first
 from fake_github import FakeGitHub  # noqa: E402  # as above

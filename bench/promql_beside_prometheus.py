@@ -17,7 +17,7 @@ sys.path.insert(0, str(Path(__file__).parent.parent / "tests" / "promql"))
 from prometheus_server import PrometheusServer
 
 from meshkit_chaos.journal.samples import Samples
-from meshkit_chaos.promql import EvaluationSettings, Evaluator, Series, labels_of, parse
+from meshkit_chaos.promql import EvaluationSettings, Evaluator, Series, make_labels, parser
 
 S = 10**9
 STEP = 5 * S
@@ -46,7 +46,7 @@ def made(series: int, samples: int, end: int) -> tuple[Series, ...]:
         for _ in times:
             value += rng.random()
             values.append(value)
-        out.append(Series(labels_of("load", {"zone": f"z{number % 10}", "pod": f"p{number}"}), times, tuple(values)))
+        out.append(Series(make_labels("load", {"zone": f"z{number % 10}", "pod": f"p{number}"}), times, tuple(values)))
     return tuple(out)
 
 
@@ -72,7 +72,7 @@ def main() -> None:
         print(f"{series:,} series × {samples:,} samples, one instant; the server's time holds HTTP and JSON")
         print(f"{'query':<38} {'ours ms':>8} {'server ms':>10} {'ratio':>6}  same")
         for text in QUERIES:
-            evaluator = Evaluator(parse(text), EvaluationSettings(range_boundaries="closed"))
+            evaluator = Evaluator(parser(text), EvaluationSettings(range_boundaries="closed"))
             ours = best(lambda evaluator=evaluator: evaluator.at(storage, end))
             theirs = best(lambda text=text: server.query(text, end))
             found, answer = evaluator.at(storage, end), server.query(text, end)

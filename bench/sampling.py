@@ -8,7 +8,7 @@ import time
 
 from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.journal.samples import Round
-from meshkit_chaos.measure import Scraper, Wanted, parse, scrape_client
+from meshkit_chaos.measure import MetricFilter, Scraper, create_scrape_client, parse_page
 from meshkit_chaos.slo import Duration
 
 LINES = 1250
@@ -33,13 +33,13 @@ def parsing() -> None:
     for _ in range(200):
         data.split(b"\n")
     split = (time.perf_counter() - start) / 200
-    wanted = {"two": Wanted(frozenset({"etcd_server_is_leader", "etcd_server_has_leader"})), "all": Wanted(None)}
+    wanted = {"two": MetricFilter(frozenset({"etcd_server_is_leader", "etcd_server_has_leader"})), "all": MetricFilter(None)}
     for name, names in wanted.items():
         times = 200 if name == "two" else 20
-        found = parse(data, names)
+        found = parse_page(data, names)
         start = time.perf_counter()
         for _ in range(times):
-            parse(data, names)
+            parse_page(data, names)
         each = (time.perf_counter() - start) / times
         rate = len(found.samples) / each
         print(f"{name:<10} {each * 1000:>10.3f} {len(data) / each / 1e6:>7.0f} {rate:>10.0f} {each / split:>8.1f}")
@@ -60,12 +60,12 @@ async def rounds(members: int, every_ms: int) -> tuple[int, int, float]:
     server = await asyncio.start_server(lambda reader, writer: _serve(reader, writer, body), "127.0.0.1", 0)
     port = server.sockets[0].getsockname()[1]
     seen: list[Round] = []
-    async with scrape_client(members) as client:
+    async with create_scrape_client(members) as client:
         scraper = Scraper(
             targets={f"m{number}": f"http://127.0.0.1:{port}/metrics" for number in range(members)},
             every=Duration(every_ms * 10**6),
             timeout=Duration(every_ms * 10**6),
-            wanted=Wanted(frozenset({"etcd_server_is_leader"})),
+            wanted=MetricFilter(frozenset({"etcd_server_is_leader"})),
             client=client,
             clock=SystemClock(),
             on_round=lambda one, _: seen.append(one),

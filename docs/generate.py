@@ -23,17 +23,17 @@ import msgspec
 from meshkit_chaos import errors
 from meshkit_chaos.campaign import log as invocation_log
 from meshkit_chaos.cli.app import cli
-from meshkit_chaos.deliver.channels.webhook.sender import webhook_schema_json
-from meshkit_chaos.deliver.schema import notify_reference
-from meshkit_chaos.faults import CATALOGUE, Fault, LinkPolicy, PacketCounts, levers
+from meshkit_chaos.faults import CATALOGUE, Fault, LinkPolicy, PacketCounts, member_actions
 from meshkit_chaos.gate.schema import gate_reference
 from meshkit_chaos.journal import events as ev
-from meshkit_chaos.journal.binaries import BinaryFacts
-from meshkit_chaos.promql import subset
-from meshkit_chaos.promql.syntax import ARITHMETIC, COMPARISONS, SET_OPERATORS
+from meshkit_chaos.journal.binary_facts import BinaryFacts
+from meshkit_chaos.notify.channels.webhook.sender import webhook_schema_json
+from meshkit_chaos.notify.routes_schema import notify_reference
+from meshkit_chaos.promql import supported_subset
+from meshkit_chaos.promql.syntax_tree import ARITHMETIC, COMPARISONS, SET_OPERATORS
 from meshkit_chaos.report.gate_json import decision_schema_json
-from meshkit_chaos.report.jsondoc import verdict_schema_json
-from meshkit_chaos.scenario.reference import grammar_reference, rules_reference
+from meshkit_chaos.report.verdict_json import verdict_schema_json
+from meshkit_chaos.scenario.reference_pages import grammar_reference, rules_reference
 
 DOCS: Final = Path(__file__).resolve().parent
 sys.path.insert(0, str(DOCS))
@@ -136,12 +136,19 @@ def journal_page() -> str:
     for line in event_types(invocation_log.Line):
         parts.append(_event(line))
     parts.append("## Values inside events\n")
-    for value in (ev.MemberUp, BinaryFacts, levers.MemberState, LinkPolicy, PacketCounts, invocation_log.AnnouncedScenario):
+    for value in (
+        ev.MemberUp,
+        BinaryFacts,
+        member_actions.MemberState,
+        LinkPolicy,
+        PacketCounts,
+        invocation_log.AnnouncedScenario,
+    ):
         parts.append(_value(value))
     parts.append("### lever call\n\nAn action on a member. The `lever` field gives its type. Every action is idempotent.\n")
     calls = [
         f"| `{call.__struct_config__.tag}` | {_field_names(call)} | {_cell(_prose(_own(call)))} |"
-        for call in event_types(levers.LeverCall)
+        for call in event_types(member_actions.LeverCall)
     ]
     parts.append(_table("| lever | fields | meaning |", calls))
     return "\n".join(parts).rstrip("\n") + "\n"
@@ -202,7 +209,7 @@ _NAMED: Final = {type(None): "`null`", str: "string", int: "integer", float: "nu
 def _type(hint: Any) -> str:
     if hint in _NAMED:
         return _NAMED[hint]
-    if hint == levers.LeverCall:
+    if hint == member_actions.LeverCall:
         return "[lever call](#lever-call)"
     origin, args = typing.get_origin(hint), typing.get_args(hint)
     if origin is typing.Literal:
@@ -232,7 +239,9 @@ def faults_page() -> str:
         "## Actions\n\nActions are called `levers` in YAML. `meshkit-chaos plan` rejects a fault that needs an action "
         "that the environment does not support.\n"
     )
-    rows = [f"| `{call.__struct_config__.tag}` | {_cell(_prose(_own(call)))} |" for call in event_types(levers.LeverCall)]
+    rows = [
+        f"| `{call.__struct_config__.tag}` | {_cell(_prose(_own(call)))} |" for call in event_types(member_actions.LeverCall)
+    ]
     parts.append(_table("| action | meaning |", rows))
     return "\n".join(parts).rstrip("\n") + "\n"
 
@@ -286,14 +295,14 @@ def promql_page() -> str:
                 "## Operators",
                 {"arithmetic": ARITHMETIC, "comparison, with and without `bool`": COMPARISONS, "sets": SET_OPERATORS},
             ),
-            _names("## Aggregations", {"with `by` or `without`": subset.AGGREGATIONS}),
+            _names("## Aggregations", {"with `by` or `without`": supported_subset.AGGREGATIONS}),
             _names(
                 "## Functions",
                 {
-                    "range vectors": subset.RANGE_FUNCTIONS,
-                    "mathematical": subset.MATHS_FUNCTIONS,
-                    "dates, in UTC": subset.DATE_FUNCTIONS,
-                    "others": subset.OTHER_FUNCTIONS,
+                    "range vectors": supported_subset.RANGE_FUNCTIONS,
+                    "mathematical": supported_subset.MATHS_FUNCTIONS,
+                    "dates, in UTC": supported_subset.DATE_FUNCTIONS,
+                    "others": supported_subset.OTHER_FUNCTIONS,
                 },
             ),
             "## Unsupported functions\n\n`lint` rejects these functions (rule MC103), and suggests an alternative.\n",
@@ -330,11 +339,13 @@ def _names(heading: str, groups: dict[str, Any]) -> str:
 
 def _instead() -> list[tuple[str, str]]:
     """Every function of Prometheus that the subset knows to refuse, with its hint: read from the tables' own source."""
-    tree = ast.parse(inspect.getsource(subset))
+    tree = ast.parse(inspect.getsource(supported_subset))
     texts = {node.value for node in ast.walk(tree) if isinstance(node, ast.Constant) and isinstance(node.value, str)}
     native = {f"histogram_{text}" for text in texts}
-    known = sorted(name for name in texts | native if name not in subset.FUNCTIONS and subset.function_hint(name))
-    return [(name, subset.function_hint(name)) for name in known]
+    known = sorted(
+        name for name in texts | native if name not in supported_subset.FUNCTIONS and supported_subset.function_hint(name)
+    )
+    return [(name, supported_subset.function_hint(name)) for name in known]
 
 
 def exit_codes_page() -> str:

@@ -1,7 +1,7 @@
 """Sixty nights of a made-up team, told by the real deciding.
 
 Takes nothing but its seed; gives what ``noise_page.py`` shows. The nights are values, as history holds them; what is told of
-them is decided by ``meshkit_chaos.deliver``, the gate by ``meshkit_chaos.gate``, and tickets live by ``ticket_life``. Only the
+them is decided by ``meshkit_chaos.notify``, the gate by ``meshkit_chaos.gate``, and tickets live by ``ticket_life``. Only the
 channels are not there: what is due is delivered at once.
 """
 
@@ -15,29 +15,29 @@ from typing import Final
 
 from msgspec import structs
 
-from meshkit_chaos.deliver.action import Action, Delivery, Receipt
-from meshkit_chaos.deliver.deciding import decide
-from meshkit_chaos.deliver.deciding_gate import decide_gate, decide_overrides
-from meshkit_chaos.deliver.deciding_nightly import decide_nightly
-from meshkit_chaos.deliver.load import load_routing
-from meshkit_chaos.deliver.settings import Routing
-from meshkit_chaos.deliver.ticket_life import Shown, next_step
-from meshkit_chaos.gate.decide import decide as gate_decide
-from meshkit_chaos.gate.evidence import gather
-from meshkit_chaos.gate.grammar import instant_ns
-from meshkit_chaos.gate.load import load_policy, read_overrides
+from meshkit_chaos.gate.evidence import gather_evidence
+from meshkit_chaos.gate.file_grammar import parse_instant_ns
 from meshkit_chaos.gate.overrides import Overrides
 from meshkit_chaos.gate.policy import Policy
-from meshkit_chaos.gate.subject import Subject
-from meshkit_chaos.history.memory import MemoryHistory
-from meshkit_chaos.history.model import PastInvocation, PastObjective, PastRun, PastScenario
+from meshkit_chaos.gate.policy_evaluation import decide as gate_decide
+from meshkit_chaos.gate.policy_loader import load_policy, parse_overrides
+from meshkit_chaos.gate.release_candidate import Subject
+from meshkit_chaos.history.data_model import PastInvocation, PastObjective, PastRun, PastScenario
+from meshkit_chaos.history.in_memory import MemoryHistory
 from meshkit_chaos.judge.verdict import EnvironmentName, VerdictName
+from meshkit_chaos.notify.delivery_types import Delivery, NotifyAction, Receipt
+from meshkit_chaos.notify.gate_decisions import decide_gate, decide_overrides
+from meshkit_chaos.notify.invocation_decisions import decide_notifications
+from meshkit_chaos.notify.missing_nightly_decisions import decide_nightly
+from meshkit_chaos.notify.routes_loader import load_routing
+from meshkit_chaos.notify.settings import Routing
+from meshkit_chaos.notify.ticket_lifecycle import TrackerTicket, choose_ticket_step
 
 NIGHTS: Final = 60
 HOUR: Final = 3600 * 10**9
 DAY: Final = 24 * HOUR
 SECOND: Final = 10**9
-START: Final = instant_ns("2026-09-01T02:00:00Z")
+START: Final = parse_instant_ns("2026-09-01T02:00:00Z")
 MODULES: Final = {"leadership": ("ann", 8), "gossip": ("ann", 6), "shards": ("bo", 6), "replication": ("bo", 4)}
 FLAKE: Final = 0.004
 """How often a scenario fails for no reason that lasts."""
@@ -81,13 +81,13 @@ class Team:
     policy: Policy
     history: MemoryHistory = field(default_factory=MemoryHistory)
     told: list[Delivery] = field(default_factory=list)
-    tickets: dict[str, list[Shown]] = field(default_factory=dict)
+    tickets: dict[str, list[TrackerTicket]] = field(default_factory=dict)
     happened: list[tuple[int, str]] = field(default_factory=list)
     failures: list[PastScenario] = field(default_factory=list)
     red: Counter[str] = field(default_factory=Counter)
     overrides: Overrides = field(default_factory=Overrides)
 
-    def take(self, actions: Iterable[Action]) -> None:
+    def take(self, actions: Iterable[NotifyAction]) -> None:
         for action in actions:
             gone = set(action.replaces)
             self.told = [
@@ -105,12 +105,12 @@ class Team:
                     one, state="delivered", attempts=1, tried_at=now, settled_at=now, receipt=receipt
                 )
 
-    def _ticket(self, action: Action, now: int) -> str:
+    def _ticket(self, action: NotifyAction, now: int) -> str:
         assert action.ticket is not None
         shown = self.tickets.setdefault(action.thread, [])
-        step = next_step(action.ticket, shown, rules=self.routing.rules)
+        step = choose_ticket_step(action.ticket, shown, rules=self.routing.rules)
         if step.do == "open":
-            shown.append(Shown(reference=f"#{1 + sum(map(len, self.tickets.values()))}", order=len(shown), open=True))
+            shown.append(TrackerTicket(reference=f"#{1 + sum(map(len, self.tickets.values()))}", order=len(shown), open=True))
         elif step.on is not None and step.do in ("reopen", "close"):
             place = shown.index(step.on)
             shown[place] = structs.replace(step.on, open=step.do == "reopen", closed_at=now if step.do == "close" else None)
@@ -125,7 +125,7 @@ class Team:
                 for one in self.tickets[thread]
             ]
 
-    def sent(self, channel: str) -> list[Action]:
+    def sent(self, channel: str) -> list[NotifyAction]:
         return [one.action for one in self.told if one.state == "delivered" and one.action.channel == channel]
 
 
@@ -161,7 +161,7 @@ def _morning(team: Team, night: int, now: int) -> None:
     team.deliver(now)
     team.overrides = _overrides() if night >= 36 else team.overrides
     subject = Subject(pairs=_subject(night))
-    evidence = gather(team.history, team.policy, subject, now=now)
+    evidence = gather_evidence(team.history, team.policy, subject, now=now)
     decision = gate_decide(team.policy, evidence, subject=subject, now=now, overrides=team.overrides)
     known = {"history": team.history, "routing": team.routing, "now": now}
     team.red["gate"] += not decision.open
@@ -174,7 +174,7 @@ def _morning(team: Team, night: int, now: int) -> None:
 
 def _overrides() -> Overrides:
     text = WAIVER.replace("COMMIT", _subject(36)["commit"])
-    value = read_overrides(text.encode(), path="chaos-overrides.yaml").value
+    value = parse_overrides(text.encode(), path="chaos-overrides.yaml").value
     assert value is not None
     return structs.replace(value, source="chaos-overrides.yaml", commit="f" * 40, protected=True)
 
@@ -193,7 +193,9 @@ def _pull_request(team: Team, night: int, number: int, chance: random.Random) ->
 def _tell(team: Team, invocation: PastInvocation, shown: tuple[PastScenario, ...], *, now: int) -> None:
     team.deliver(now)
     team.history.add(invocation, shown)
-    team.take(decide(invocation, shown, history=team.history, deliveries=team.told, routing=team.routing, now=now))
+    team.take(
+        decide_notifications(invocation, shown, history=team.history, deliveries=team.told, routing=team.routing, now=now)
+    )
     team.deliver(now)
     team.failures += [one for one in shown if one.verdict != "pass"]
 

@@ -9,7 +9,7 @@ from typing import Final
 from noise import Team, lived
 from parts import with_part
 
-from meshkit_chaos.deliver.action import Action
+from meshkit_chaos.notify.delivery_types import NotifyAction
 
 _PAGE: Final = Path(__file__).resolve().parent / "notifications.md"
 _INTRODUCTION: Final = "The table shows how many messages each recipient gets, next to two simpler ways of alerting:"
@@ -46,5 +46,5 @@ def _people(team: Team) -> list[str]:
     return [*head, *(f"| {who} | {every} | {pipeline} | {here} |" for who, every, pipeline, here in rows)]
 
 
-def _named(told: list[Action], name: str) -> int:
+def _named(told: list[NotifyAction], name: str) -> int:
     return sum(name in one.message.mention for one in told)

@@ -17,13 +17,13 @@ from typing import Final
 from markupsafe import Markup
 
 from meshkit_chaos.campaign.rehearsal import staged
-from meshkit_chaos.journal.reading import read_record
 from meshkit_chaos.journal.record import Record, fault_windows
+from meshkit_chaos.journal.record_reader import read_record
 from meshkit_chaos.judge.verdict import Verdict
 from meshkit_chaos.report import svg
-from meshkit_chaos.report.axis import TimeAxis
-from meshkit_chaos.report.model import PointLike, run_report
-from meshkit_chaos.report.run_drawings import course_of
+from meshkit_chaos.report.chart_axes import TimeAxis
+from meshkit_chaos.report.report_data import PointLike, build_run_report
+from meshkit_chaos.report.run_charts import draw_run_charts
 from meshkit_chaos.scenario.load import load_environment, load_scenarios
 from meshkit_chaos.scenario.load_tests import load_tests
 
@@ -155,11 +155,11 @@ def drawn(picture: Picture) -> str:
     """One picture as a file of its own."""
     record, verdict = _run(picture)
     _refuse_untrue(picture, verdict)
-    whole = run_report(record, verdict)
+    whole = build_run_report(record, verdict)
     plots = tuple(plot for name in picture.indicators for plot in whole.plots if plot.indicator == name)
     zero = fault_windows(record)[0].intended
     axis = TimeAxis(start=zero + round(picture.view[0] * S), end=zero + round(picture.view[1] * S), zero=zero)
-    course = course_of(replace(whole, plots=plots), axis=axis)
+    course = draw_run_charts(replace(whole, plots=plots), axis=axis)
     parts, y = [_placed(_head(picture, axis, plots[-1].points), y=8, height=_HEAD)], 8.0 + _HEAD
     for view in course.plots:
         height = _height(view.drawing)
@@ -174,9 +174,9 @@ def _head(picture: Picture, axis: TimeAxis, points: Sequence[PointLike]) -> Mark
     bars = [(zero + round(start * S), zero + round(end * S)) for start, end in picture.bad]
     truth = [svg.rect(axis.at(start), axis.at(end) - axis.at(start), y=5, height=9, class_="truth") for start, end in bars]
     rounds = [
-        svg.vertical(axis.at(point.end), top=_ROW + 4, bottom=_ROW + 15, class_=f"round {point.state}")
+        svg.vertical_line(axis.at(point.end), top=_ROW + 4, bottom=_ROW + 15, class_=f"round {point.state}")
         for point in points
-        if axis.holds(point.end)
+        if axis.contains(point.end)
     ]
     last = f"real outage ends at {picture.bad[-1][1]:g} s"
     label = svg.text(last, x=axis.at(bars[-1][1]), y=14, dx=8, class_="truth-label")
@@ -184,7 +184,7 @@ def _head(picture: Picture, axis: TimeAxis, points: Sequence[PointLike]) -> Mark
         svg.element("text", name, x=0, y=y, dx=-8, text_anchor="end", class_="tick")
         for name, y in (("outage", 14), ("samples", _ROW + 14))
     ]
-    line = svg.horizontal(0, 100, y=9.5, class_="rail")
+    line = svg.horizontal_line(0, 100, y=9.5, class_="rail")
     return Markup().join((line, *truth, label, *rounds, *names))
 
 

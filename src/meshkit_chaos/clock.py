@@ -1,7 +1,7 @@
-"""The one place that reads clocks. Everything else is handed instants.
+"""Clocks, timestamps and ids. Only this module reads the system clocks.
 
-Instants inside a run are monotonic nanoseconds (``CLOCK_MONOTONIC``: the same in every process of one boot, so a watchdog
-and a later ``recover`` can compare a recorded deadline with now). Wall time is only for people and for identities.
+Times within a run are nanoseconds of ``CLOCK_MONOTONIC``. All processes of one boot share that clock, so a watchdog or a later
+``recover`` can compare a recorded deadline with the current time. Wall time is used only for display and for ids.
 """
 
 from __future__ import annotations
@@ -13,11 +13,15 @@ from typing import Protocol
 
 
 class Clock(Protocol):
+    """A source of monotonic time and wall time, both in nanoseconds."""
+
     def monotonic_ns(self) -> int: ...
     def wall_ns(self) -> int: ...
 
 
 class SystemClock:
+    """The real clocks of the operating system."""
+
     def monotonic_ns(self) -> int:
         return time.monotonic_ns()
 
@@ -26,7 +30,7 @@ class SystemClock:
 
 
 class ManualClock:
-    """A clock that moves only when told to: the public fake for tests and the simulated environment."""
+    """A clock that advances only explicitly, for tests and the simulated environment."""
 
     def __init__(self, *, monotonic_ns: int = 0, wall_ns: int = 1_767_225_600_000_000_000) -> None:
         self._monotonic_ns = monotonic_ns
@@ -39,13 +43,14 @@ class ManualClock:
         return self._monotonic_ns + self._offset_ns
 
     def advance_to(self, monotonic_ns: int) -> None:
+        """Move the clock forward to this monotonic time. Raises ValueError if that is in the past."""
         if monotonic_ns < self._monotonic_ns:
             raise ValueError(f"a clock cannot go back: {monotonic_ns} < {self._monotonic_ns}")
         self._monotonic_ns = monotonic_ns
 
 
 def boot_id() -> str:
-    """Identify this boot of this machine; monotonic instants of another boot mean nothing here."""
+    """Return the id of the machine's current boot. Monotonic times from different boots are not comparable."""
     try:
         return Path("/proc/sys/kernel/random/boot_id").read_text(encoding="ascii").strip()
     except OSError:
@@ -53,13 +58,13 @@ def boot_id() -> str:
 
 
 def iso(wall_ns: int) -> str:
-    """Write a wall instant as ``2026-11-23T17:05:09.123Z``."""
+    """Format a wall time in nanoseconds as ``2026-11-23T17:05:09.123Z``."""
     seconds, ns = divmod(wall_ns, 1_000_000_000)
     return time.strftime("%Y-%m-%dT%H:%M:%S", time.gmtime(seconds)) + f".{ns // 1_000_000:03d}Z"
 
 
 def minute(wall_ns: int) -> str:
-    """Write a wall instant for people, to the minute: ``2026-11-24 02:00Z``."""
+    """Format a wall time in nanoseconds for display, to the minute: ``2026-11-24 02:00Z``."""
     text = iso(wall_ns)
     return f"{text[:10]} {text[11:16]}Z"
 

@@ -27,9 +27,9 @@ Severity = Literal["error", "warning"]
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Problem:
-    """One thing wrong in a document: where it is, what is there, what was expected, and a hint.
+    """One problem in a YAML file: its position, the violated rule, a message and a hint.
 
-    ``line`` and ``column`` count from 1; both are 0 where the whole file is meant.
+    ``line`` and ``column`` count from 1. Both are 0 if the problem concerns the whole file.
     """
 
     path: str
@@ -42,6 +42,7 @@ class Problem:
 
     @property
     def place(self) -> str:
+        """The position as ``path:line:column``, or only the path if the problem concerns the whole file."""
         return f"{self.path}:{self.line}:{self.column}" if self.line else self.path
 
     def __str__(self) -> str:
@@ -50,11 +51,11 @@ class Problem:
 
 
 BUILD_FAILED = "the native build failed"
-"""Begins the reason why a scenario did not run. The gate recognises it, also in results of earlier versions."""
+"""The prefix of the reason why a scenario did not run. The gate matches it, also in results of older versions."""
 
 
 class ChaosError(Exception):
-    """The root. ``hint`` says what to do next; ``exit_code`` is what the command ends with."""
+    """The base class of all expected errors, with a ``hint`` on what to do next and the command's ``exit_code``."""
 
     exit_code: ClassVar[int] = 5
     who: ClassVar[str] = "us"
@@ -69,17 +70,19 @@ class ChaosError(Exception):
 
     @property
     def with_hint(self) -> str:
-        """Both in one line, for a record that has no place for a hint."""
+        """The message and the hint in one line, for records that have no separate field for a hint."""
         return f"{self.message}; {self.hint}" if self.hint else self.message
 
 
 class UsageError(ChaosError):
+    """The command line is invalid."""
+
     exit_code = 4
     who = "operator"
 
 
 class DocumentError(ChaosError):
-    """Carries every problem found, not only the first."""
+    """A YAML file is invalid. The error carries all problems that were found, not only the first."""
 
     exit_code = 4
     who = "author"
@@ -93,38 +96,54 @@ class DocumentError(ChaosError):
 
 
 class CannotRun(ChaosError):
+    """A scenario is valid but cannot run here."""
+
     exit_code = 2
     who = "operator"
 
 
 class EnvironmentBusy(CannotRun):
+    """Another run is using the environment."""
+
     pass
 
 
 class PluginError(CannotRun):
+    """An installed plug-in cannot be loaded."""
+
     pass
 
 
 class EnvironmentProblem(ChaosError):
+    """A member or its driver misbehaved, so the run is rolled back."""
+
     exit_code = 2
     who = "target"
 
 
 class EnvironmentDirty(ChaosError):
+    """The environment was not restored after a run, so ``recover`` must run first."""
+
     exit_code = 3
     who = "operator"
 
 
 class JournalDamaged(ChaosError):
+    """A run's record or an invocation log is missing or unreadable."""
+
     exit_code = 2
     who = "operator"
 
 
 class JournalUnwritable(ChaosError):
+    """A run's record or an invocation log cannot be written, for example because the disk is full."""
+
     exit_code = 2
     who = "operator"
 
 
 class HistoryProblem(ChaosError):
+    """The history cannot be read, written or trusted."""
+
     exit_code = 2
     who = "operator"

@@ -1,4 +1,4 @@
-"""Read documents from disk, bounded, and turn what is wrong with them into one error."""
+"""Read the user's YAML files from disk with a size limit, and report all their problems in one error."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from meshkit_chaos.errors import DocumentError, Problem, UsageError
 
 if TYPE_CHECKING:
     from meshkit_chaos.scenario.environment import EnvironmentDescription
-    from meshkit_chaos.scenario.lint_names import Labels
+    from meshkit_chaos.scenario.lint.label_names import ScenarioLabels
     from meshkit_chaos.scenario.model import ScenarioFile
 
 SCENARIOS: Final = "chaos-scenarios.yaml"
@@ -18,11 +18,11 @@ POLICY: Final = "chaos-gate.yaml"
 OVERRIDES: Final = "chaos-overrides.yaml"
 ROUTES: Final = "chaos-notify.yaml"
 MODULES: Final = "chaos-modules.yaml"
-_MOST_BYTES: Final = 2 * 1024 * 1024 + 1  # one more than the loader admits, so that it can say "too large" with the place
+_MOST_BYTES: Final = 2 * 1024 * 1024 + 1  # one over the loader's limit, so that it reports "too large"
 
 
 def read_document(path: Path) -> bytes:
-    """Raises UsageError where there is no such file."""
+    """Read a user's YAML file, up to one byte over the size limit. Raises UsageError if it cannot be read."""
     try:
         with path.open("rb") as file:
             return file.read(_MOST_BYTES)
@@ -35,18 +35,22 @@ def read_document(path: Path) -> bytes:
         raise UsageError(f"{path} cannot be read: {error.strerror}", hint=hint) from error
 
 
-def labels_beside(file: Path) -> Labels | None:
-    """Owners, modules and tags of the scenarios in a document's folder; None where none can be read there."""
-    from meshkit_chaos.scenario.lint_names import labels_of  # noqa: PLC0415  # start-up time
+def labels_beside(file: Path) -> ScenarioLabels | None:
+    """Return the owners, modules and tags in the scenario file next to ``file``, or None if it is missing or invalid."""
+    from meshkit_chaos.scenario.lint.label_names import collect_scenario_labels  # noqa: PLC0415  # start-up time
     from meshkit_chaos.scenario.load import load_scenarios  # noqa: PLC0415  # start-up time
 
     beside = file.parent / SCENARIOS
     value = load_scenarios(read_document(beside), path=str(beside)).value if beside.is_file() else None
-    return labels_of(value.scenarios) if value is not None else None
+    return collect_scenario_labels(value.scenarios) if value is not None else None
 
 
 def load_both(file: Path, environment: Path | None) -> tuple[ScenarioFile, EnvironmentDescription, tuple[Problem, ...]]:
-    """Load a scenario file and its environment (its own, or the one given). Raises DocumentError with every problem of both."""
+    """Load a scenario file and its environment, and return both with their warnings.
+
+    ``environment`` replaces the environment file that the scenario file names. Raises UsageError if there is neither, and
+    DocumentError with all problems of both files.
+    """
     from meshkit_chaos.scenario.load import load_environment, load_scenarios  # noqa: PLC0415  # start-up time
 
     data = read_document(file)
@@ -94,7 +98,10 @@ def load_scenarios_for(file: Path, described: EnvironmentDescription | None) -> 
 
 
 def named_environment(file: Path, data: bytes) -> Path | None:
-    """The environment that a scenario document names, relative to that document; None where it names none."""
+    """Return the path of the environment file that a scenario file with this content names, or None.
+
+    The name is relative to the scenario file. Raises DocumentError if the scenario file is invalid.
+    """
     from meshkit_chaos.scenario.load import load_scenarios  # noqa: PLC0415  # start-up time
 
     loaded = load_scenarios(data, path=str(file))
@@ -104,8 +111,8 @@ def named_environment(file: Path, data: bytes) -> Path | None:
 
 
 def refused(problems: tuple[Problem, ...], sources: dict[str, bytes]) -> DocumentError:
-    """The error that shows every problem with its line."""
-    from meshkit_chaos.scenario.render import render_problems  # noqa: PLC0415  # start-up time
+    """Build an error whose message shows each problem with its source line. ``sources`` maps paths to contents."""
+    from meshkit_chaos.config.problem_formatting import render_problems  # noqa: PLC0415  # start-up time
 
     error = DocumentError(problems)
     error.message = render_problems(problems, sources).rstrip("\n")

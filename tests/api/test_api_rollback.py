@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from meshkit_chaos import api
-from meshkit_chaos.environments.registry import registered
+from meshkit_chaos.environments.registry import list_environment_ids
 
 pytestmark = [pytest.mark.slow, pytest.mark.lab]
 
@@ -60,7 +60,7 @@ def test_an_environment_serves_several_runs_and_is_then_removed():
         assert answers(environment)
         raise ZeroDivisionError
     assert not answers(environment)
-    assert not registered()
+    assert not list_environment_ids()
 
 
 @pytest.mark.parametrize(
@@ -93,5 +93,5 @@ def test_an_environment_is_torn_down_when_its_caller_is_killed():
         environment = api.Environment(id="", members=(), addresses={"a": {"http": caller.stdout.readline().strip()}})
         assert answers(environment)
         caller.kill()
-    wait_for(lambda: not registered())
+    wait_for(lambda: not list_environment_ids())
     assert not answers(environment)

@@ -7,7 +7,7 @@ from xml.etree import ElementTree as ET
 
 import pytest
 
-from meshkit_chaos.environments.registry import registered
+from meshkit_chaos.environments.registry import list_environment_ids
 
 
 def run_pytest(source):
@@ -48,4 +48,4 @@ def test_the_environment_fixture_starts_and_removes_real_processes():
         "    chaos_run('killed', file='real.yaml', environment=chaos_environment('servers.yaml'))\n"
     )
     assert [child.tag for child in cases["test_real"]] == ["properties"]
-    assert not registered()
+    assert not list_environment_ids()

@@ -10,13 +10,13 @@ from command_lines import Ended, command, write_documents
 from msgspec import structs
 from virtual_runs import INDICATORS, Staged, described, document, read_file
 
-from meshkit_chaos.calibration.outages import default_hold
-from meshkit_chaos.calibration.reactions import reaction_of
+from meshkit_chaos.calibration.indicator_reactions import evaluate_reaction
+from meshkit_chaos.calibration.outage_scenarios import default_hold
 from meshkit_chaos.calibration.results import CalibrationResult
 from meshkit_chaos.calibration.runner import Calibration, calibrate
 from meshkit_chaos.clock import SystemClock
-from meshkit_chaos.journal.reading import read_record
 from meshkit_chaos.journal.record import fault_windows
+from meshkit_chaos.journal.record_reader import read_record
 from meshkit_chaos.plan import capabilities_of
 from meshkit_chaos.slo import Duration
 
@@ -110,7 +110,7 @@ def test_lost_samples_do_not_count_as_noticing(tmp_path: Path, every: int) -> No
     )
     troubled = replace(record, samples=replace(record.samples, rounds={"scrape": rounds}))
     assert record.started is not None
-    reaction = reaction_of(troubled, record.started.plan.scenario.indicator("it"), window, good_when_down=False)
+    reaction = evaluate_reaction(troubled, record.started.plan.scenario.indicator("it"), window, good_when_down=False)
     assert reaction.result == ("inconclusive" if every == 1 else "stayed-good")
 
 

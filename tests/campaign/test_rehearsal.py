@@ -12,9 +12,9 @@ from meshkit_chaos.campaign.rehearsal import Rehearsed, differences, rehearse, u
 from meshkit_chaos.judge.verdict import Verdict
 from meshkit_chaos.scenario.environment import EnvironmentDescription
 from meshkit_chaos.scenario.load import load_environment, load_scenarios
-from meshkit_chaos.scenario.load_tests import load_tests, scenarios_of
+from meshkit_chaos.scenario.load_tests import load_tests, tested_scenarios
 from meshkit_chaos.scenario.model import ScenarioFile
-from meshkit_chaos.scenario.world import Expected
+from meshkit_chaos.scenario.simulated_world import ExpectedResult
 from thoroughness import examples, some
 
 DEMO = Path(__file__).parents[2] / "src" / "meshkit_chaos" / "demo"
@@ -63,7 +63,7 @@ def rehearsed(folder: Path, test: str, file: ScenarioFile | None = None) -> Rehe
     loaded = load_tests(document.encode(), path="t.yaml", scenarios=about, environment=lab())
     assert loaded.value is not None, loaded.problems
     one = loaded.value.tests[0]
-    return rehearse(one, scenarios_of(one, about.scenarios)[0], lab(), folder=folder / "run", base=folder)
+    return rehearse(one, tested_scenarios(one, about.scenarios)[0], lab(), folder=folder / "run", base=folder)
 
 
 KILLED = "scenario: leader-killed"
@@ -260,7 +260,7 @@ def test_every_difference_is_told(golden) -> None:
     verdict = Verdict(
         run="r", scenario="s", title="t", verdict="inconclusive", outcome="completed", environment="clean", findings=()
     )
-    expected = Expected(
+    expected = ExpectedResult(
         verdict="fail", environment="dirty", outcome="aborted", blamed=("a",), objectives={"b": "pass"}, says="leader"
     )
     told = list(differences(expected, verdict))

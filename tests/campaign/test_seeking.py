@@ -13,11 +13,11 @@ from virtual_runs import ENVIRONMENT, SECOND, document, scenario_text
 
 from meshkit_chaos.campaign.results import read_results
 from meshkit_chaos.campaign.seeking import Search, worst_strike
-from meshkit_chaos.history.deriving import past
-from meshkit_chaos.history.striking import struck_alike
-from meshkit_chaos.judge.repeats import decide_sought
+from meshkit_chaos.history.injection_windows import filter_by_window
+from meshkit_chaos.history.result_conversion import to_history_values
+from meshkit_chaos.judge.repeat_decision import decide_offset_search
 from meshkit_chaos.judge.verdict import Finding, Measurement, Verdict, VerdictName
-from meshkit_chaos.plan import drawn_moment
+from meshkit_chaos.plan import seeded_injection_offset
 from meshkit_chaos.slo import Duration
 from thoroughness import examples
 
@@ -75,7 +75,7 @@ def test_runs_that_prove_nothing_are_no_worst_moment() -> None:
     unseen = structs.replace(struck(Duration(SECOND), SECOND), verdict="inconclusive")
     time = Measurement(lo=SECOND, hi=None, limit=LIMIT, resolution=SECOND // 5, window=(0, 1))
     assert worst_strike([structs.replace(unseen, findings=(structs.replace(unseen.findings[0], measured=time),))]) is None
-    assert Search(seed=1, runs=4).next_moment(WINDOW, [broken] * 3, taken=0) == drawn_moment(WINDOW, seed=4)
+    assert Search(seed=1, runs=4).next_moment(WINDOW, [broken] * 3, taken=0) == seeded_injection_offset(WINDOW, seed=4)
 
 
 @pytest.mark.parametrize(
@@ -91,7 +91,7 @@ def test_runs_that_prove_nothing_are_no_worst_moment() -> None:
 )
 def test_a_search_fails_by_one_failure_and_passes_by_what_was_seen(verdicts: list[VerdictName], expected: VerdictName) -> None:
     """Where more than one run in four decided nothing, too little of the window was seen to pass."""
-    assert decide_sought(verdicts).verdict == expected
+    assert decide_offset_search(verdicts).verdict == expected
 
 
 def sought(tmp_path: Path, *more: object) -> Ended:
@@ -131,8 +131,8 @@ def test_chosen_moments_are_compared_with_no_others(tmp_path: Path) -> None:
     results = read_results(tmp_path / "out")
     assert results.verdict == read_results(tmp_path / "out").verdict
     assert results.started.scenarios[0].sought
-    _, scenarios = past(results)
-    assert all(struck_alike(scenarios, window) == () for window in (0, WINDOW.ns))
+    _, scenarios = to_history_values(results)
+    assert all(filter_by_window(scenarios, window) == () for window in (0, WINDOW.ns))
 
 
 @pytest.mark.parametrize(

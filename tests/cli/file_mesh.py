@@ -9,7 +9,7 @@ from pathlib import Path
 
 from meshkit_chaos.clock import SystemClock, boot_id, ulid
 from meshkit_chaos.environments.registry import environment_folder
-from meshkit_chaos.environments.state import OpenRun, note_open_run
+from meshkit_chaos.environments.state import OpenRun, save_open_run
 from meshkit_chaos.execution.persistent_target import attach
 from meshkit_chaos.faults import CATALOGUE, Aim, Kill, LeverCall, MemberState, Start
 from meshkit_chaos.input_files import load_both
@@ -110,7 +110,7 @@ class FileMesh:
             (self.folder / f"{lever}-a").touch()
         else:
             (self.folder / "up-a").unlink()
-        note_open_run(environment_folder("files"), OpenRun(run=str(run), id=name))
+        save_open_run(environment_folder("files"), OpenRun(run=str(run), id=name))
         return run
 
 

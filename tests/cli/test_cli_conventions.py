@@ -75,6 +75,12 @@ def test_bash_completes_commands_and_options(line, offered):
     assert set(subprocess.check_output(["bash", "-c", script], env=os.environ | {"PATH": path}, text=True).split()) == offered
 
 
+def test_annotations_of_notify_lint_reach_github_intact():
+    """Other output has its workflow commands defused."""
+    Path("chaos-notify.yaml").write_text("version: 1\nchanels: []\n")
+    assert command("notify", "lint", "--format", "github").out.startswith("::error ")
+
+
 def test_every_fault_is_listed():
     """As text and as JSON."""
     assert [line.split()[0] for line in command("list", "faults").out.splitlines()] == list(CATALOGUE)

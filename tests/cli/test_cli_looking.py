@@ -11,13 +11,13 @@ from file_mesh import ENVIRONMENT, SCENARIOS
 from listening_lab import LISTENERS, one_killed
 
 from meshkit_chaos.clock import boot_id
-from meshkit_chaos.environments.kinds.process.conditions import lacking
+from meshkit_chaos.environments.kinds.process.conditions import condition_unavailable_reason
 from meshkit_chaos.environments.registry import environment_folder
 from meshkit_chaos.environments.state import OPEN_RUN, EnvironmentState, save_state, take_lease
 from meshkit_chaos.errors import CannotRun
 from meshkit_chaos.execution.invocation import fresh_folder
-from meshkit_chaos.network.needs import refuse_where_impossible
-from meshkit_chaos.scenario.environment import Network
+from meshkit_chaos.network.host_support import require_network_support
+from meshkit_chaos.scenario.environment import NetworkSettings
 from meshkit_chaos.scenario.load import load_environment
 
 LAB = "listeners"
@@ -107,7 +107,7 @@ def test_a_plan_says_whether_links_can_be_shaped_as_chosen(tmp_path: Path) -> No
     """The kernel's netem is missing in many kernels: a run would be refused then, and the plan says so."""
     file = write_documents(tmp_path, one_killed(), environment=LISTENERS + "network: {backend: netem}\n")
     try:
-        refuse_where_impossible(Network(backend="netem"))
+        require_network_support(NetworkSettings(backend="netem"))
         lacking = ""
     except CannotRun as error:
         lacking = error.message
@@ -121,7 +121,7 @@ def test_a_plan_says_what_this_machine_cannot_put_members_under(tmp_path: Path, 
     """Each fault by its name, with the reason, as a run would refuse it."""
     text = one_killed().replace("fault: kill", f"fault: {fault}")
     file = write_documents(tmp_path, text, environment=LISTENERS)
-    reason = lacking("limit-cpu" if "cpu" in fault else "limit-memory")
+    reason = condition_unavailable_reason("limit-cpu" if "cpu" in fault else "limit-memory")
     ended = command("plan", "--file", file)
     assert ended.code == (2 if reason else 0), ended
     assert reason in ended.out

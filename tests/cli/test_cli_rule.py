@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 from command_lines import command
 
-from meshkit_chaos.scenario.rules import RULES
+from meshkit_chaos.config.lint_rules import RULES
 
 
 @pytest.mark.parametrize("name", RULES)

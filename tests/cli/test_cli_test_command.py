@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 from command_lines import command
 
-from meshkit_chaos.environments.kinds.simulated.staged import StagedEnvironment
+from meshkit_chaos.environments.kinds.simulated.scripted_environment import ScriptedEnvironment
 
 TESTS = """version: 1
 scenarios: chaos-scenarios.yaml
@@ -189,13 +189,13 @@ def test_the_schema_of_test_documents_is_printed() -> None:
 
 def test_ctrl_c_ends_all_tests_and_blames_none(monkeypatch: pytest.MonkeyPatch) -> None:
     """It is meant for the command, and not for the one run that happens to hear it."""
-    deploy = StagedEnvironment.deploy
+    deploy = ScriptedEnvironment.deploy
 
-    async def interrupted(environment: StagedEnvironment) -> object:
+    async def interrupted(environment: ScriptedEnvironment) -> object:
         signal.raise_signal(signal.SIGINT)
         return await deploy(environment)
 
-    monkeypatch.setattr(StagedEnvironment, "deploy", interrupted)
+    monkeypatch.setattr(ScriptedEnvironment, "deploy", interrupted)
     write(TESTS)
     before = signal.signal(signal.SIGINT, signal.default_int_handler)  # a suite in the background ignores it
     try:

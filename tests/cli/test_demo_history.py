@@ -12,12 +12,12 @@ import pytest
 from meshkit_chaos.cli.app import run
 from meshkit_chaos.clock import ManualClock
 from meshkit_chaos.dashboard.open_sources import sources
-from meshkit_chaos.deliver.outbox import Outbox
 from meshkit_chaos.demo_history.notifications import Receivers
 from meshkit_chaos.demo_history.story import ACCEPTED, NIGHTS, RELEASE_NIGHTS, commit
 from meshkit_chaos.errors import CannotRun
-from meshkit_chaos.gate.log import GateLog, verify
+from meshkit_chaos.gate.audit_log import GateLog, verify_log
 from meshkit_chaos.history.opening import open_history
+from meshkit_chaos.notify.outbox import Outbox
 
 NEWEST = NIGHTS - ACCEPTED
 
@@ -41,7 +41,7 @@ def test_the_newest_nights_are_run_told_and_decided_on(tmp_path: Path, capsys: p
     }
     assert max(one.attempts for one in told if one.state == "delivered") == 5, "the receiver was away for four requests"
 
-    chain = verify(GateLog(out / "chaos-gate-log.jsonl").read())
+    chain = verify_log(GateLog(out / "chaos-gate-log.jsonl").read())
     assert chain.problems == ()
     of_accepted = [one.body for one in chain.entries if one.body["subject"]["commit"] == commit(ACCEPTED)]
     assert [body["open"] for body in of_accepted] == [False, True]
@@ -79,6 +79,6 @@ def test_a_machine_on_which_nobody_may_listen_is_told(monkeypatch: pytest.Monkey
     def refused(*_: object, **__: object) -> None:
         raise PermissionError(1, "not permitted")
 
-    monkeypatch.setattr("meshkit_chaos.measure.loopback.serving", refused)
+    monkeypatch.setattr("meshkit_chaos.measure.loopback_server.serving", refused)
     with pytest.raises(CannotRun, match="cannot listen on loopback"), Receivers(ManualClock()).listening():
         raise AssertionError

@@ -17,7 +17,7 @@ from virtual_runs import ENVIRONMENT, INDICATORS, Staged, document, invoke, scen
 from meshkit_chaos.cli import app
 from meshkit_chaos.environments.kinds.simulated.environment import SimulatedEnvironment
 from meshkit_chaos.environments.registry import environment_folder
-from meshkit_chaos.environments.state import Quarantine, quarantine, take_lease
+from meshkit_chaos.environments.state import Quarantine, save_quarantine, take_lease
 from meshkit_chaos.logs import add_redactor
 
 FAST = "[{converge: one-leader, within: 500ms}]"
@@ -63,7 +63,7 @@ def dirty(tmp_path: Path) -> Path:
 
 
 def quarantined_lab(tmp_path: Path) -> str:
-    quarantine(environment_folder("lab"), Quarantine(run=str(tmp_path / "gone"), differences=("node-1 is down",)))
+    save_quarantine(environment_folder("lab"), Quarantine(run=str(tmp_path / "gone"), differences=("node-1 is down",)))
     return "lab"
 
 
@@ -447,7 +447,7 @@ def test_records_of_a_dirty_environment_are_3_whatever_breaks(
 
 def test_one_document_that_breaks_takes_no_other_with_it(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """The verdict is printed and the other documents are there; the command still ends with 5."""
-    monkeypatch.setattr("meshkit_chaos.report.html.html_report", break_down)
+    monkeypatch.setattr("meshkit_chaos.report.html_report.html_report", break_down)
     ended = command("run", "--file", passing(tmp_path), "--out", tmp_path / "results", "--format", "json")
     assert ended.code == 5
     assert ended.data["verdict"] == "pass"
@@ -459,5 +459,5 @@ def test_one_document_that_breaks_takes_no_other_with_it(tmp_path: Path, monkeyp
 
 def test_the_demo_with_a_broken_report_is_no_success(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """That every scenario came out as expected makes up for no bug."""
-    monkeypatch.setattr("meshkit_chaos.report.html.html_report", break_down)
+    monkeypatch.setattr("meshkit_chaos.report.html_report.html_report", break_down)
     assert command("demo", "--simulated", "--out", tmp_path / "results").code == 5

@@ -12,7 +12,7 @@ from command_lines import command
 from file_mesh import MEMBERS, FileMesh
 
 from meshkit_chaos.journal.events import WatchdogStarted
-from meshkit_chaos.journal.reading import read_record
+from meshkit_chaos.journal.record_reader import read_record
 
 DOCUMENTS = ("verdict.json", "summary.md", "report.html", "junit.xml")
 

@@ -35,4 +35,4 @@ def test_the_gate_loads_no_grammar_of_scenarios() -> None:
     assert command("run", "--subject=commit=9fceb02d", "--out", "night").code == 0
     assert command("history", "import", "night").code == 0
     loaded = imported_by("gate", "check", "--subject=commit=9fceb02d")
-    assert not loaded & {*_FOR_RUNS, "sqlalchemy", "pydantic", "meshkit_chaos.scenario.grammar"}
+    assert not loaded & {*_FOR_RUNS, "sqlalchemy", "pydantic", "meshkit_chaos.scenario.grammar.scenarios"}

@@ -12,7 +12,7 @@ from file_mesh import FileMesh
 
 from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.environments.registry import environment_folder
-from meshkit_chaos.environments.state import open_run, quarantined
+from meshkit_chaos.environments.state import load_open_run, load_quarantine
 from meshkit_chaos.journal.store import Journal
 
 ALL = ["a", "b", "c"]
@@ -36,7 +36,7 @@ def test_the_record_is_enough_where_the_state_is_gone(mesh: FileMesh, tmp_path: 
     assert "touch up-$0" in refused.out
     undone = command("recover", mesh.out, "--allow-commands")
     assert (undone.code, mesh.up) == (0, ALL), undone
-    assert open_run(environment_folder("files")) is None
+    assert load_open_run(environment_folder("files")) is None
 
 
 def test_a_mesh_that_was_registered_anew_is_looked_at(mesh: FileMesh, tmp_path: Path) -> None:
@@ -78,7 +78,7 @@ def test_a_lever_s_last_words_are_told(mesh: FileMesh) -> None:
     mesh.write(start="echo connection refused >&2; exit 1; ")
     mesh.crash()
     assert "connection refused" in command("recover", "files").out
-    why = quarantined(environment_folder("files"))
+    why = load_quarantine(environment_folder("files"))
     assert why is not None
     assert any("connection refused" in line for line in why.differences)
     assert "connection refused" in command("env", "status").out
@@ -101,7 +101,7 @@ def test_a_run_s_leftovers_are_undone_without_its_record(mesh: FileMesh) -> None
     shutil.rmtree(mesh.crash())
     undone = command("recover", "files")
     assert (undone.code, mesh.up, mesh.pulled) == (0, ALL, ["start a"]), undone
-    assert open_run(environment_folder("files")) is None
+    assert load_open_run(environment_folder("files")) is None
 
 
 def test_a_mesh_is_recovered_by_its_document_alone(mesh: FileMesh, golden) -> None:
@@ -130,7 +130,7 @@ def test_another_build_is_accepted_by_whoever_deployed_it(mesh: FileMesh, golden
     assert (told.code, "--accept" in told.out) == (3, True)
     assert told.out == golden
     assert command("recover", "files", "--accept").code == 0
-    assert quarantined(environment_folder("files")) is None
+    assert load_quarantine(environment_folder("files")) is None
 
 
 def test_it_waits_for_the_watchdog_that_undoes(mesh: FileMesh, tmp_path: Path, golden) -> None:

@@ -26,17 +26,17 @@ from meshkit_chaos.environments.state import (
     STATE,
     OpenRun,
     Quarantine,
-    forget_open_run,
+    clear_open_run,
+    load_open_run,
+    load_quarantine,
     load_state,
-    note_open_run,
-    open_run,
-    quarantine,
-    quarantined,
+    save_open_run,
+    save_quarantine,
     take_lease,
 )
 from meshkit_chaos.errors import EnvironmentBusy
 from meshkit_chaos.journal import events as ev
-from meshkit_chaos.run.recovery import read_facts, touched_nothing
+from meshkit_chaos.run.recovery import read_events, touched_nothing
 
 pytestmark = [pytest.mark.slow, pytest.mark.lab]  # real meshes that stand and are left behind
 
@@ -112,7 +112,7 @@ def test_trap_20_the_second_run_can_wait(docs: Path) -> None:
 
 def test_trap_03_the_next_run_refuses_a_dirty_environment(docs: Path) -> None:
     """A dirty environment ends the next run with 3 before it begins, names what is left and ``recover``."""
-    quarantine(environment_folder(LAB), Quarantine(run=str(docs.parent / "gone"), differences=("node-2 is down",)))
+    save_quarantine(environment_folder(LAB), Quarantine(run=str(docs.parent / "gone"), differences=("node-2 is down",)))
     for _ in range(2):
         ended = run(docs, "next")
         assert ended.code == 3, ended
@@ -146,7 +146,7 @@ def test_recover_undoes_what_a_crashed_run_left(docs: Path) -> None:
     (environment_folder(LAB) / OPEN_RUN).write_text(str(folder), encoding="utf-8")
     for process in processes.find_marked(marker_of(environment_folder(LAB))):
         if process.member == "node-2":
-            processes.send(process, 9)
+            processes.signal_process(process, 9)
     assert run(docs, "next").code == 3
     undone = command("recover", LAB, "--format", "json")
     assert undone.code == 0, undone
@@ -170,7 +170,7 @@ def test_a_runner_that_died_before_it_did_anything_keeps_nobody_out(docs: Path) 
     for written in (first[:100], first):
         (died / "journal.jsonl").write_bytes(written)
         assert touched_nothing(died)
-    note_open_run(environment_folder(LAB), OpenRun(run=str(died), id="it"))
+    save_open_run(environment_folder(LAB), OpenRun(run=str(died), id="it"))
     assert run(docs, "next").code == 0
 
 
@@ -194,11 +194,11 @@ def test_recover_says_what_is_still_wrong(docs: Path) -> None:
     (environment_folder(LAB) / OPEN_RUN).write_text(str(folder), encoding="utf-8")
     for process in processes.find_marked(marker_of(environment_folder(LAB))):
         if process.member == "node-3":
-            processes.send(process, 9)
+            processes.signal_process(process, 9)
     with taken_port("node-3"):
         undone = command("recover", LAB)
     assert (undone.code, "node-3 is down" in undone.out) == (3, True), undone
-    why = quarantined(environment_folder(LAB))
+    why = load_quarantine(environment_folder(LAB))
     assert why is not None
     assert why.differences[0] == "node-3 is down"
     assert run(docs, "next").code == 3
@@ -226,12 +226,12 @@ def crashed_run(docs: Path) -> Path:
     lines = (folder / "journal.jsonl").read_bytes().splitlines(keepends=True)
     cut = next(number for number, line in enumerate(lines) if b'"fault.injected"' in line)
     (folder / "journal.jsonl").write_bytes(b"".join(lines[: cut + 1]))
-    started = read_facts(folder).started
+    started = read_events(folder).started
     assert started is not None
-    note_open_run(environment_folder(LAB), OpenRun(run=str(folder), id=started.run))
+    save_open_run(environment_folder(LAB), OpenRun(run=str(folder), id=started.run))
     for process in processes.find_marked(marker_of(environment_folder(LAB))):
         if process.member == "node-2":
-            processes.send(process, 9)
+            processes.signal_process(process, 9)
     return docs.parent / "crashed"
 
 
@@ -246,7 +246,7 @@ def test_results_that_were_moved_are_still_those_of_their_environment(docs: Path
     undone = command("recover", moved)
     assert (undone.code, "rolled back; the environment is clean" in undone.out) == (0, True), undone
     assert len(pids()) == 3
-    assert open_run(environment_folder(LAB)) is None
+    assert load_open_run(environment_folder(LAB)) is None
     assert run(docs, "next").code == 0
 
 
@@ -262,24 +262,24 @@ def test_members_that_nobody_can_start_again_are_named(docs: Path) -> None:
 def test_a_quarantine_is_lifted_from_where_the_results_were_moved_to(docs: Path) -> None:
     """A run that ended dirty is known by its id, wherever its results lie now."""
     crashed_run(docs)
-    left = open_run(environment_folder(LAB))
+    left = load_open_run(environment_folder(LAB))
     assert left is not None
-    quarantine(environment_folder(LAB), Quarantine(run=left.run, id=left.id, differences=("node-2 is down",)))
-    forget_open_run(environment_folder(LAB))
+    save_quarantine(environment_folder(LAB), Quarantine(run=left.run, id=left.id, differences=("node-2 is down",)))
+    clear_open_run(environment_folder(LAB))
     moved = (docs.parent / "crashed").rename(docs.parent / "moved")
     assert command("recover", moved).code == 0
-    assert quarantined(environment_folder(LAB)) is None
+    assert load_quarantine(environment_folder(LAB)) is None
 
 
 def test_another_run_in_the_place_of_the_moved_one_is_not_undone(docs: Path) -> None:
     """What counts is which run it is: an older record at the same path says nothing of what is to be undone now."""
     out = crashed_run(docs)
-    left = open_run(environment_folder(LAB))
+    left = load_open_run(environment_folder(LAB))
     assert left is not None
-    note_open_run(environment_folder(LAB), OpenRun(run=left.run, id="0" * 26))
+    save_open_run(environment_folder(LAB), OpenRun(run=left.run, id="0" * 26))
     assert command("recover", out).code == 0
     assert len(pids()) == 2
-    assert open_run(environment_folder(LAB)) is not None
+    assert load_open_run(environment_folder(LAB)) is not None
     told = command("recover", LAB)
     assert (told.code, "if the results were moved" in told.out) == (3, True), told
 
@@ -329,7 +329,7 @@ def test_a_damaged_record_is_no_evidence_that_nothing_was_injected(docs: Path) -
     cut_out(folder / "journal.jsonl", "fingerprint.taken")
     (environment_folder(LAB) / OPEN_RUN).write_text(str(folder), encoding="utf-8")
     (lost,) = (one for one in processes.find_marked(marker_of(environment_folder(LAB))) if one.member == "node-2")
-    processes.send(lost, 9)
+    processes.signal_process(lost, 9)
     for _ in range(2):
         ended = command("recover", LAB)
         assert ended.code == 3, ended
@@ -453,7 +453,7 @@ ready: {{http: {{url: "{url}"}}, within: 4s}}
         assert (ended.code, "node-1 is up but not ready" in ended.err) == (3, True), ended
         assert command("recover", "harmed", "--wait", "1m").code == 0
         assert "DIRTY" not in command("env", "status", "harmed").out
-        facts = read_facts(tmp_path / "out" / "runs" / "harmed" / "001")
+        facts = read_events(tmp_path / "out" / "runs" / "harmed" / "001")
         harmed = facts.first(ev.FingerprintTaken)[1].members["node-1"].identity
         assert not Path(f"/proc/{harmed.partition('@')[0]}/cwd").exists(), "the watchdog or `recover` has replaced the process"
     finally:

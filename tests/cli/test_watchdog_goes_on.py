@@ -12,8 +12,8 @@ from command_lines import command
 from file_mesh import FileMesh
 
 from meshkit_chaos.clock import SystemClock
-from meshkit_chaos.run.cleaning import Cleaner
-from meshkit_chaos.run.recovery import read_facts
+from meshkit_chaos.run.recovery import read_events
+from meshkit_chaos.run.watchdog_rollback import WatchdogRollback
 
 
 def test_env_status_says_where_the_watchdog_stands(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -22,12 +22,12 @@ def test_env_status_says_where_the_watchdog_stands(tmp_path: Path, monkeypatch: 
     mesh = FileMesh(tmp_path / "mesh")
     mesh.write(start="test -e works || { echo connection refused >&2; exit 1; }; ")
     run = mesh.crash()
-    record = read_facts(run)
+    record = read_events(run)
     cleaned: list[bool] = []
 
     def clean() -> None:
-        cleaner = Cleaner(run, record, SystemClock(), leases=())
-        cleaned.append(asyncio.run(cleaner.clean(record, "the runner died")))
+        cleaner = WatchdogRollback(run, record, SystemClock(), leases=())
+        cleaned.append(asyncio.run(cleaner.roll_back(record, "the runner died")))
 
     watchdog = threading.Thread(target=clean)
     watchdog.start()

@@ -8,13 +8,13 @@ import pytest
 from command_lines import command, write_documents
 from listening_lab import LISTENERS, one_killed
 
-from meshkit_chaos.measure.carrying import carries
+from meshkit_chaos.measure.machine_capacity import detect_capacity
 
 
 @pytest.mark.parametrize("more", [False, True])
 def test_a_plan_says_whether_the_machine_is_large_enough(tmp_path: Path, *, more: bool) -> None:
     """The number stands in every plan on local processes; where there are more members, so does what comes of it."""
-    members = carries().members + 1 if more else 3
+    members = detect_capacity().members + 1 if more else 3
     file = write_documents(tmp_path, one_killed(), environment=LISTENERS.replace("count: 3", f"count: {members}"))
     told = command("plan", "--file", file)
     assert told.code == 0, told

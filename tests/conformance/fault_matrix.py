@@ -18,9 +18,9 @@ from meshkit_chaos.environments.protocol import Environment
 from meshkit_chaos.faults import CATALOGUE, Fault, ParameterValue
 from meshkit_chaos.journal import events as ev
 from meshkit_chaos.plan import AdjustNode, HoldNode, InjectNode, Plan, RevertNode
-from meshkit_chaos.run import commands as do
-from meshkit_chaos.run.acting import Actor
-from meshkit_chaos.run.undoing import differences
+from meshkit_chaos.run import state_machine_messages as do
+from meshkit_chaos.run.fault_executor import FaultExecutor
+from meshkit_chaos.run.undo_and_verification import diff_fingerprints
 
 MEMBER = "node-1"
 PARAMETERS: dict[str, dict[str, ParameterValue]] = {
@@ -155,7 +155,7 @@ class Outcome:
 async def play(plan: Plan, environment: Environment, clock: Clock, *, hopeless: frozenset[str] = frozenset()) -> Outcome:
     """Deploy, carry out the plan's nodes in order, and tear down. ``hopeless``: nodes whose proof is not waited for."""
     outcome = Outcome()
-    actor = Actor(plan, environment, clock, fact=outcome.record, tell=lambda _: None)
+    actor = FaultExecutor(plan, environment, clock, emit=outcome.record, notify=lambda _: None)
     try:
         await environment.deploy()
         before = await environment.observe()
@@ -168,14 +168,14 @@ async def play(plan: Plan, environment: Environment, clock: Clock, *, hopeless: 
                 await _hold(actor, environment, node.lasting.seconds, hopeless)
             elif isinstance(node, RevertNode):
                 await actor.revert(do.Revert(node.injection))
-        outcome.left = differences(before, await environment.observe())
+        outcome.left = diff_fingerprints(before, await environment.observe())
     finally:
         outcome.left += await environment.teardown()
         await environment.close()
     return outcome
 
 
-async def _hold(actor: Actor, environment: Environment, seconds: float, hopeless: frozenset[str]) -> None:
+async def _hold(actor: FaultExecutor, environment: Environment, seconds: float, hopeless: frozenset[str]) -> None:
     least = round(seconds / _LOOK_EVERY_S)
     for looks in range(least + _PATIENCE):
         proofs = actor._active.proofs  # a run waits for a fixed time, which would make the test flaky
@@ -185,4 +185,4 @@ async def _hold(actor: Actor, environment: Environment, seconds: float, hopeless
             return
         await asyncio.sleep(_LOOK_EVERY_S)
         revision = actor.revision
-        actor.look_again(revision, await environment.observe())
+        actor.add_observation(revision, await environment.observe())

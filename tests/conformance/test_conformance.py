@@ -16,12 +16,13 @@ from virtual_runs import ENVIRONMENT, described
 from meshkit_chaos import conformance as kit
 from meshkit_chaos.clock import SystemClock, ulid
 from meshkit_chaos.environments.kinds.attached.environment import AttachedEnvironment
-from meshkit_chaos.environments.kinds.process.conditions import lacking
+from meshkit_chaos.environments.kinds.process.conditions import condition_unavailable_reason as lacking
 from meshkit_chaos.environments.kinds.process.environment import ProcessEnvironment
 from meshkit_chaos.environments.kinds.simulated.environment import SimulatedEnvironment
 from meshkit_chaos.environments.protocol import Environment
 from meshkit_chaos.environments.registry import environment_folder
-from meshkit_chaos.environments.virtual_time import VirtualClock, VirtualTimeLoop, run_virtually
+from meshkit_chaos.environments.virtual_time import VirtualClock, VirtualTimeLoop
+from meshkit_chaos.environments.virtual_time import run_in_virtual_time as run_virtually
 from meshkit_chaos.execution.persistent_target import attach
 from meshkit_chaos.faults import CATALOGUE, CONDITION_NAMES, LeverCall, ParameterValue
 from meshkit_chaos.input_files import load_environment_alone
@@ -111,8 +112,8 @@ def processes(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> kit.Case:
 
     @asynccontextmanager
     async def opened() -> AsyncIterator[Environment]:
-        environment = ProcessEnvironment.planned(
-            folder, described(MEMBERS), environment_id="members", marker=ulid(SystemClock()), given={}
+        environment = ProcessEnvironment.prepare(
+            folder, described(MEMBERS), environment_id="members", marker=ulid(SystemClock()), overrides={}
         )
         try:
             await environment.deploy()

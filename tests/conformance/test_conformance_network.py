@@ -13,13 +13,13 @@ from virtual_runs import described
 
 from meshkit_chaos import conformance as kit
 from meshkit_chaos.clock import SystemClock, ulid
-from meshkit_chaos.environments.kinds.process.conditions import lacking
+from meshkit_chaos.environments.kinds.process.conditions import condition_unavailable_reason
 from meshkit_chaos.environments.kinds.process.environment import ProcessEnvironment
 from meshkit_chaos.environments.protocol import Environment
 from meshkit_chaos.errors import CannotRun
 from meshkit_chaos.faults import CATALOGUE, CONDITION_NAMES, LeverCall
-from meshkit_chaos.network.needs import refuse_where_impossible
-from meshkit_chaos.scenario.environment import Network
+from meshkit_chaos.network.host_support import require_network_support
+from meshkit_chaos.scenario.environment import NetworkSettings
 
 pytestmark = [pytest.mark.lab, pytest.mark.slow]
 CHATTER = (
@@ -45,7 +45,7 @@ command: ["{sys.executable}", -I, -S, -c, {CHATTER!r}, "${{joined.all}}"]
 @pytest.fixture
 def talkers(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> kit.Case:
     try:
-        refuse_where_impossible(Network())
+        require_network_support(NetworkSettings())
     except CannotRun as error:
         pytest.skip(error.message)
     monkeypatch.setattr("tempfile.tempdir", str(tmp_path))
@@ -53,8 +53,8 @@ def talkers(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> kit.Case:
 
     @asynccontextmanager
     async def opened() -> AsyncIterator[Environment]:
-        environment = ProcessEnvironment.planned(
-            folder, described(TALKERS), environment_id="talkers", marker=ulid(SystemClock()), given={}
+        environment = ProcessEnvironment.prepare(
+            folder, described(TALKERS), environment_id="talkers", marker=ulid(SystemClock()), overrides={}
         )
         try:
             await environment.deploy()
@@ -67,7 +67,9 @@ def talkers(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> kit.Case:
         del environment
         await kit.undo_elsewhere(folder, calls)
 
-    return kit.Case(open=opened, elsewhere=elsewhere, without=tuple(name for name in CONDITION_NAMES if lacking(name)))
+    return kit.Case(
+        open=opened, elsewhere=elsewhere, without=tuple(name for name in CONDITION_NAMES if condition_unavailable_reason(name))
+    )
 
 
 OF_LINKS = [kind for kind, fault in CATALOGUE.items() if "shape" in fault.pulls]

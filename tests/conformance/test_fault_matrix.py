@@ -10,11 +10,11 @@ import pytest
 from fault_matrix import Outcome, Sequence, Variant, alone, pairs, planned, play, variants
 
 from meshkit_chaos.clock import SystemClock, ulid
+from meshkit_chaos.environments.command_allowlist import build_allowlist, environment_commands
 from meshkit_chaos.environments.kinds.process.driver import DRIVER
 from meshkit_chaos.environments.kinds.process.environment import ProcessEnvironment
 from meshkit_chaos.environments.kinds.simulated.environment import SimulatedEnvironment
-from meshkit_chaos.environments.permission import allowed, commands_of
-from meshkit_chaos.environments.virtual_time import VirtualClock, VirtualTimeLoop, run_virtually
+from meshkit_chaos.environments.virtual_time import VirtualClock, VirtualTimeLoop, run_in_virtual_time
 from meshkit_chaos.errors import CannotRun
 
 LEVERS = """
@@ -70,7 +70,7 @@ def test_on_the_simulated_mesh(first: Variant) -> None:
         plan, loop = planned(sequence, SIMULATED), VirtualTimeLoop()
         clock = VirtualClock(loop)
         environment = SimulatedEnvironment(plan.environment, clock, marker="matrix")
-        check(sequence, run_virtually(loop, play(plan, environment, clock, hopeless=sequence.unproved)))
+        check(sequence, run_in_virtual_time(loop, play(plan, environment, clock, hopeless=sequence.unproved)))
 
 
 @pytest.mark.slow
@@ -81,17 +81,17 @@ def test_on_real_processes(name: str, tmp_path: Path, monkeypatch: pytest.Monkey
     sequence, clock = REAL[name], SystemClock()
     plan = planned(sequence, PROCESSES)
     try:
-        DRIVER.refuse_impossible(plan.environment)
+        DRIVER.require_deployable(plan.environment)
     except CannotRun as error:
         pytest.skip(error.message)
-    for reason in DRIVER.lacking(plan):
+    for reason in DRIVER.find_unsupported_faults(plan):
         pytest.skip(reason)
-    environment = ProcessEnvironment.planned(
+    environment = ProcessEnvironment.prepare(
         tmp_path / "environment",
         plan.environment,
         environment_id="matrix",
         marker=ulid(clock),
-        given={},
-        may_run=allowed(commands_of(plan.environment)),
+        overrides={},
+        may_run=build_allowlist(environment_commands(plan.environment)),
     )
     check(sequence, asyncio.run(play(plan, environment, clock, hopeless=sequence.unproved)))

@@ -10,7 +10,7 @@ from msgspec import structs
 from own_engine import OwnEngine
 from small_project import MESH, arrivals, deployed, shaping
 
-from meshkit_chaos.environments.kinds.compose.needs import missing_in_kernel
+from meshkit_chaos.environments.kinds.compose.network_fault_requirements import find_missing_kernel_features
 from meshkit_chaos.faults import LinkPolicy, Unshape
 from meshkit_chaos.scenario.kinds.compose.settings import HELPER_IMAGE
 from meshkit_chaos.slo import Duration, Ratio
@@ -32,7 +32,7 @@ def test_packets_are_delayed_duplicated_reordered_and_corrupted(tmp_path: Path, 
             async def delay(receiver: str) -> float:
                 return min(took for _, took in await arrivals(mesh, receiver=receiver, quiet_s=2))
 
-            assert await missing_in_kernel(mesh.containers.engine, HELPER_IMAGE) == {}
+            assert await find_missing_kernel_features(mesh.containers.engine, HELPER_IMAGE) == {}
             await mesh.pull(shaping(LinkPolicy(delay=LATE)))
             assert await delay("node-3") < 0.4 <= await delay("node-2") < 0.8
             assert (await mesh.observe())["node-1"].counts["trial"].seen == 20

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-for room in ("lab", "pipelines", "deliver"):
+for room in ("lab", "pipelines", "notify"):
     sys.path.append(str(Path(__file__).parents[1] / room))
 
 from lab_runs import Corner  # noqa: E402  # found through the lines above

@@ -11,9 +11,9 @@ from pathlib import Path
 
 from lab_runs import wait_for
 
-from meshkit_chaos.environments.kinds.compose.link_helpers import RECIPE
-from meshkit_chaos.environments.kinds.process.resolving import find_binary
-from meshkit_chaos.network.kernel import CLONE_NEWNET, OWN_NETWORK, enter
+from meshkit_chaos.environments.kinds.compose.network_helper_containers import HELPER_BUILD_CONTEXT
+from meshkit_chaos.environments.kinds.process.member_specs import find_binary
+from meshkit_chaos.network.syscalls import CLONE_NEWNET, OWN_NETWORK, enter_namespace
 from meshkit_chaos.scenario.kinds.compose.settings import HELPER_IMAGE
 
 # Its own /run hides any Engine and containerd of the machine. `cat` holds the namespaces while the Engine is restarted.
@@ -24,11 +24,11 @@ _HOLDER = "ip link set lo up && mount -t tmpfs none /run && mount --make-rshared
 def in_network_of(pid: int) -> Iterator[None]:
     """Sockets and processes that this thread makes meanwhile belong to that process's network."""
     with Path(OWN_NETWORK).open("rb") as home, Path(f"/proc/{pid}/ns/net").open("rb") as there:
-        enter(there.fileno(), CLONE_NEWNET)
+        enter_namespace(there.fileno(), CLONE_NEWNET)
         try:
             yield
         finally:
-            enter(home.fileno(), CLONE_NEWNET)
+            enter_namespace(home.fileno(), CLONE_NEWNET)
 
 
 def output(*words: object, **options) -> str:
@@ -86,7 +86,7 @@ class OwnEngine:
 
     def make_images(self) -> None:
         """The helper by its own recipe's script; etcd without a shell or anything else."""
-        output("sh", RECIPE / "gather.sh", self.folder / "root")
+        output("sh", HELPER_BUILD_CONTEXT / "gather.sh", self.folder / "root")
         self._import(HELPER_IMAGE)
         self.image_of("busybox")
         self.image_of("etcd")

@@ -11,10 +11,10 @@ from pathlib import Path
 from own_engine import in_network_of, output
 
 from meshkit_chaos.clock import SystemClock, ulid
+from meshkit_chaos.environments.command_allowlist import build_allowlist, environment_commands
 from meshkit_chaos.environments.kinds.compose.driver import DRIVER
 from meshkit_chaos.environments.kinds.compose.environment import ComposeEnvironment
 from meshkit_chaos.environments.kinds.driver import EnvironmentRequest
-from meshkit_chaos.environments.permission import allowed, commands_of
 from meshkit_chaos.faults import LinkPolicy, Shape
 from meshkit_chaos.scenario.load import load_environment
 from meshkit_chaos.slo import Duration
@@ -84,15 +84,15 @@ def write_project(folder: Path, mesh: str = MESH, compose: str = COMPOSE) -> Non
 def request_for(document: Path, state: Path) -> EnvironmentRequest:
     loaded = load_environment(document.read_bytes(), path=str(document))
     assert loaded.value is not None, loaded.problems
-    marker, may_run = ulid(SystemClock()), allowed(commands_of(loaded.value))
-    return EnvironmentRequest(description=loaded.value, folder=state, id="mesh", marker=marker, given={}, may_run=may_run)
+    marker, may_run = ulid(SystemClock()), build_allowlist(environment_commands(loaded.value))
+    return EnvironmentRequest(description=loaded.value, folder=state, id="mesh", marker=marker, variables={}, may_run=may_run)
 
 
 @contextlib.asynccontextmanager
 async def deployed(folder: Path, mesh: str = MESH, compose: str = COMPOSE) -> AsyncIterator[ComposeEnvironment]:
     """Its state lies in ``folder/environment``."""
     write_project(folder, mesh, compose)
-    environment = await DRIVER.prepared(request_for(folder / "mesh.yaml", folder / "environment"))
+    environment = await DRIVER.prepare(request_for(folder / "mesh.yaml", folder / "environment"))
     try:
         await environment.deploy()
         yield environment
@@ -121,7 +121,7 @@ def shaping(policy: LinkPolicy, *, layer: str = "trial", lasting: str = "10m") -
 
 async def socket_in(environment: ComposeEnvironment, member: str, *, network: int = 0) -> socket.socket:
     """A datagram socket at one of the member's addresses."""
-    container = await environment.containers.needed(member)
+    container = await environment.containers.require(member)
     address = container.addresses[network]
     with in_network_of(container.facts["State"]["Pid"]):
         made = socket.socket(socket.AF_INET6 if ":" in address else socket.AF_INET, socket.SOCK_DGRAM)

@@ -29,7 +29,7 @@ PARAMETERS = {
 async def hold_all(folder: Path, faults: Iterable[str | None]) -> None:
     """On one deployment: each rule leaves the members as they were, and that of teardown comes last."""
     async with deployed(folder, TWO, BUSY) as environment, chattering(environment):
-        await environment._links.stand_by()
+        await environment._links.prestart_helpers()
         shared = kit.Case(
             open=lambda: contextlib.nullcontext(environment),
             elsewhere=lambda _, calls: kit.undo_elsewhere(folder / "environment", calls),

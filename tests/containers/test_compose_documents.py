@@ -10,12 +10,16 @@ import pytest
 from small_project import MESH, SCENARIOS, STAGING, write_project
 
 from meshkit_chaos.cli.app import run
+from meshkit_chaos.environments.kinds.compose.container_addresses import EngineLocation
 from meshkit_chaos.environments.kinds.compose.containers import Container
-from meshkit_chaos.environments.kinds.compose.engine import DockerEngine
-from meshkit_chaos.environments.kinds.compose.needs import QUEUES_OF
-from meshkit_chaos.environments.kinds.compose.programs import find_compose
-from meshkit_chaos.environments.kinds.compose.project_model import ServiceChanges, isolated, services_of
-from meshkit_chaos.environments.kinds.compose.routes import EngineLocation
+from meshkit_chaos.environments.kinds.compose.docker_cli import find_compose
+from meshkit_chaos.environments.kinds.compose.engine_client import DockerEngine
+from meshkit_chaos.environments.kinds.compose.network_fault_requirements import QDISCS_BY_FAULT
+from meshkit_chaos.environments.kinds.compose.project_isolation import (
+    ServiceOverrides,
+    isolate_project,
+    map_members_to_services,
+)
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.faults import CATALOGUE
 
@@ -64,7 +68,7 @@ def test_replicas_become_services_that_others_wait_for() -> None:
     healthy = {"condition": "service_healthy"}
     node = {"deploy": {"replicas": 5}, "networks": {"default": None}}
     model = {"services": {"node": node, "load": {"depends_on": {"node": healthy}}}}
-    services = isolated(model, "own", dict.fromkeys(("node-1", "node-2"), ServiceChanges(publish=(80,))))["services"]
+    services = isolate_project(model, "own", dict.fromkeys(("node-1", "node-2"), ServiceOverrides(publish=(80,))))["services"]
     assert services["load"]["depends_on"] == {"node": healthy, "node-2": healthy}
     for service, member in (("node", "node-1"), ("node-2", "node-2")):
         assert (services[service]["networks"]["default"]["aliases"], services[service]["deploy"]) == (["node", member], {})
@@ -75,7 +79,7 @@ def test_replicas_become_services_that_others_wait_for() -> None:
 def test_a_member_is_exactly_one_container(member: str, said: str) -> None:
     """Neither none nor several."""
     with pytest.raises(EnvironmentProblem, match=said):
-        services_of({"services": {"node": {"scale": 3}}}, [member])
+        map_members_to_services({"services": {"node": {"scale": 3}}}, [member])
 
 
 def test_another_machines_loopback_is_no_route() -> None:
@@ -89,7 +93,7 @@ def test_another_machines_loopback_is_no_route() -> None:
 def test_every_fault_of_links_is_known_to_drop_or_to_queue() -> None:
     """A new one must say what it needs of the kernel."""
     dropping = {"partition", "packet-loss", "dns-failure", "udp-blocked", "port-blocked"}
-    assert {kind for kind, fault in CATALOGUE.items() if "shape" in fault.pulls} == dropping | QUEUES_OF.keys()
+    assert {kind for kind, fault in CATALOGUE.items() if "shape" in fault.pulls} == dropping | QDISCS_BY_FAULT.keys()
 
 
 def test_the_plugin_comes_first_and_version_1_is_refused(tmp_path: Path, golden) -> None:

@@ -13,7 +13,7 @@ from own_engine import OwnEngine
 from small_project import ROOT, deployed, write_project
 
 from meshkit_chaos.faults import Join, Leave
-from meshkit_chaos.run.undoing import differences
+from meshkit_chaos.run.undo_and_verification import diff_fingerprints
 
 pytestmark = [pytest.mark.slow, pytest.mark.lab, pytest.mark.usefixtures("engine")]
 PACK, EXAMPLE = ROOT / "src/meshkit_chaos/packs/etcd", ROOT / "examples/etcd"
@@ -77,10 +77,10 @@ def test_a_member_leaves_and_joins_as_a_new_one(tmp_path: Path, engine: OwnEngin
             before = await mesh.observe()
             for _ in range(2):
                 await mesh.pull(Leave("etcd-2"))
-            assert differences(before, await mesh.observe()) == ("etcd-2 is down", "etcd-2 is not a member")
+            assert diff_fingerprints(before, await mesh.observe()) == ("etcd-2 is down", "etcd-2 is not a member")
             assert len(engine.docker("volume", "ls", "--quiet").split()) == 2
             for _ in range(2):
                 await mesh.pull(Join("etcd-2"))
-            assert differences(before, await mesh.observe()) == ()
+            assert diff_fingerprints(before, await mesh.observe()) == ()
 
     asyncio.run(work())

@@ -78,14 +78,14 @@ def test_a_teams_project_runs_twice_at_once(tmp_path: Path, engine: OwnEngine) -
 
     async def work() -> None:
         async with deployed(folders[0], TEAM_MESH, TEAM) as ours:
-            before, node = await ours.observe(), await ours.containers.needed("web-node")
+            before, node = await ours.observe(), await ours.containers.require("web-node")
             async with deployed(folders[1], TEAM_MESH, TEAM) as other:
                 await other.pull(Stop("web-node"))
                 asked = 'cat /data/log; echo "$PRICE, $TAG, $STORE"; wget -qO- the-node:8080/hostname'
                 said = engine.docker("exec", node.id, "busybox", "sh", "-c", asked)
                 assert said.splitlines() == ["migrated", "5$ €, nightly, $HOME store:8080", node.id[:12]]
                 assert (await ours.holders("serving"), await other.holders("serving")) == ({"web-node"}, set())
-                assert (await other.containers.needed("web-node")).exit_status is not None  # despite its restart policy
+                assert (await other.containers.require("web-node")).exit_status is not None  # despite its restart policy
             for condition, lever in ((CpuLimit(share=0.1), "limit-cpu"), (NamedLever(name="marked"), "named-lever")):
                 await ours.pull(Impose(member="web-node", condition=condition, layer="trial", lasting=Duration(0)))
                 assert "trial" in (await ours.observe())["web-node"].conditions

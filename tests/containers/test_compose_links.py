@@ -11,7 +11,7 @@ from lab_runs import wait_for
 from own_engine import OwnEngine
 from small_project import SERVER, TWO, arrivals, deployed, shaping
 
-from meshkit_chaos.environments.kinds.compose.link_helpers import HELPER_LABEL
+from meshkit_chaos.environments.kinds.compose.network_helper_containers import HELPER_LABEL
 from meshkit_chaos.faults import Kill, LinkPolicy, Start, Unshape
 from meshkit_chaos.slo import Ratio
 

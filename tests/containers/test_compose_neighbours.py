@@ -45,10 +45,10 @@ def test_a_sidecar_follows_its_member(tmp_path: Path, engine: OwnEngine) -> None
             await mesh.pull(Kill("node"))
             await mesh.pull(Start("node"))
             assert await holders == {"node"}
-            sidecar = await mesh.containers.needed("exporter")
+            sidecar = await mesh.containers.require("exporter")
             assert engine.docker("exec", sidecar.id, "busybox", "wget", "-qO-", "http://127.0.0.1:8080/hostname")
             await mesh.pull(Start("node"))
-            assert (await mesh.containers.needed("exporter")).identity == sidecar.identity
+            assert (await mesh.containers.require("exporter")).identity == sidecar.identity
             engine.docker("stop", sidecar.id)
             facts = await DRIVER.collect_logs(mesh, tmp_path / "logs")
         return [f"{one.where}: {one.message}" for one in facts if isinstance(one, ProblemNoted)]
@@ -69,11 +69,11 @@ def test_the_teams_own_containers_are_not_disturbed_unawares(
         theirs = ("--name=theirs", "--network=team", "--network-alias=node", *mounts)
         engine.docker("run", "--detach", *theirs, "local/busybox", "busybox", "sleep", "9999")
         with pytest.raises(CannotRun, match="theirs already uses the host name node in the external network team"):
-            DRIVER.planned(request)
+            DRIVER.prepare_deployment(request)
         write_project(tmp_path, ONE, SHARING.partition("networks:")[0])
         asyncio.run(_prepared(request))
     assert capsys.readouterr().err == f"warning: node may write to {tmp_path}/data, which the container theirs is using\n"
 
 
 async def _prepared(request) -> None:
-    await (await DRIVER.prepared(request)).close()
+    await (await DRIVER.prepare(request)).close()

@@ -15,7 +15,7 @@ from small_project import MESH, SCENARIOS, SERVER, deployed, write_project
 from test_compose_crashes import reach
 
 from meshkit_chaos.journal.events import FaultInjected
-from meshkit_chaos.network.stopwatch import MemberTimeout
+from meshkit_chaos.network.request_stopwatch import MemberTimeout
 from meshkit_chaos.slo import Duration, TcpCheck
 
 pytestmark = [pytest.mark.slow, pytest.mark.lab]
@@ -63,7 +63,7 @@ def test_probes_do_not_wait_for_inspect(tmp_path: Path, engine: OwnEngine, monke
         async with relayed(engine, note) as host:
             monkeypatch.setenv("DOCKER_HOST", host)
             async with deployed(tmp_path, ONE, ALONE) as mesh:
-                inspect = f"{(await mesh.containers.needed('node-1')).path}/json".encode()
+                inspect = f"{(await mesh.containers.require('node-1')).path}/json".encode()
                 passed.clear()
                 assert (await mesh.check("node-1", TcpCheck(address="node-1:8080"), Duration.parse("30s"))).ok
                 assert inspect not in b"".join(passed)

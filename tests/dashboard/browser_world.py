@@ -20,24 +20,24 @@ from history_builder import JOURNAL, START, TWO, evidence_of, opened, variant, w
 from log_builder import logged
 
 from meshkit_chaos.clock import ManualClock, SystemClock
+from meshkit_chaos.dashboard.data_sources import DashboardSettings, DataSources, GateFiles
 from meshkit_chaos.dashboard.shared.runs_in_progress import RunInProgress, RunWatcher
 from meshkit_chaos.dashboard.site import Site
-from meshkit_chaos.dashboard.sources import DashboardSettings, GateFiles, Sources
-from meshkit_chaos.deliver.action import Action, Delivery, Receipt, State
-from meshkit_chaos.deliver.cause import Cause
-from meshkit_chaos.deliver.message import Message
-from meshkit_chaos.gate.log import NOTHING, LogEntry, sealed
+from meshkit_chaos.gate.audit_log import GENESIS_HASH, LogEntry, seal_entry
 from meshkit_chaos.gate.overrides import Accepted, Override, Overrides
-from meshkit_chaos.history.index import History
-from meshkit_chaos.history.logs import read_logs
-from meshkit_chaos.history.memory import MemoryHistory
-from meshkit_chaos.history.model import PastInvocation, PastScenario
-from meshkit_chaos.history.unpacked import results_of
-from meshkit_chaos.journal.binaries import BinaryFacts
+from meshkit_chaos.history.bundle_extraction import open_stored_results
+from meshkit_chaos.history.data_model import PastInvocation, PastScenario
+from meshkit_chaos.history.in_memory import MemoryHistory
+from meshkit_chaos.history.member_logs import read_logs
+from meshkit_chaos.history.repository import History
+from meshkit_chaos.journal.binary_facts import BinaryFacts
+from meshkit_chaos.json_codec import encode
 from meshkit_chaos.judge.verdict import VerdictName
+from meshkit_chaos.notify.delivery_types import Delivery, DeliveryState, NotifyAction, Receipt
+from meshkit_chaos.notify.failure_cause import Cause
+from meshkit_chaos.notify.message_content import Message
 from meshkit_chaos.report.wording import URGENCY
 from meshkit_chaos.slo import Duration
-from meshkit_chaos.slo.codec import encode
 
 NIGHTS: Final = 14
 MISSED: Final = frozenset({4, 5})
@@ -64,7 +64,7 @@ SCENARIOS: Final = 9
 class BrowserWorld:
     """What the pages are made from; ``runs``: a folder with a run in progress."""
 
-    sources: Sources
+    sources: DataSources
     held: History
     runs: Path
 
@@ -74,10 +74,10 @@ class BrowserWorld:
         parts = {
             name: getattr(self.sources, name) for name in ("reader", "clock", "evidence", "logs", "gate_files", "deliveries")
         }
-        return Site(Sources(settings=settings, **parts, **shown))
+        return Site(DataSources(settings=settings, **parts, **shown))
 
     def underway(self) -> tuple[RunInProgress, ...]:
-        return self.watch().look().runs
+        return self.watch().read_load().runs
 
     def watch(self) -> RunWatcher:
         return RunWatcher(self.runs, SystemClock())
@@ -89,17 +89,17 @@ class BrowserWorld:
 
     def served(self) -> Any:
         """The same, as the parts of the server."""
-        from meshkit_chaos.dashboard.monitoring.feeds import Feeds  # noqa: PLC0415  # as above
+        from meshkit_chaos.dashboard.monitoring.status_feeds import StatusFeeds  # noqa: PLC0415  # as above
         from meshkit_chaos.dashboard.server.api import Api  # noqa: PLC0415  # needs what dashboard_server looks for
-        from meshkit_chaos.dashboard.server.app import ServerParts  # noqa: PLC0415  # as above
-        from meshkit_chaos.dashboard.shared.downloads import download  # noqa: PLC0415  # as above
+        from meshkit_chaos.dashboard.server.app import ServerComponents  # noqa: PLC0415  # as above
+        from meshkit_chaos.dashboard.shared.downloads import load_download  # noqa: PLC0415  # as above
 
-        feeds = Feeds(self.sources)
-        return ServerParts(
+        feeds = StatusFeeds(self.sources)
+        return ServerComponents(
             site=self.site(served=True),
             feeds=feeds,
             api=Api(self.sources.reader, feeds, self.sources.evidence),
-            download=lambda path: download(self.held.database, self.held.store, path),
+            download=lambda path: load_download(self.held.database, self.held.store, path),
             watch=self.watch,
         )
 
@@ -113,15 +113,15 @@ def browser_world(folder: Path) -> Iterator[BrowserWorld]:
         for one in results:
             grouped.setdefault(one.invocation, []).append(one)
         told = [_told(ones) for ones in grouped.values()]
-        held.database.only_read()
+        held.database.make_read_only()
         people = Overrides(entries=(_accepted(),), source="chaos-overrides.yaml", commit="9999999", protected=True)
-        sources = Sources(
+        sources = DataSources(
             reader=MemoryHistory(told, results),
             settings=DashboardSettings(
                 project=f"mesh {HOSTILE}", policy=policy(POLICY), compare="https://forge.example/{last}...{first}"
             ),
             clock=ManualClock(wall_ns=NOW),
-            evidence=lambda name: results_of(held.database, held.store, name),
+            evidence=lambda name: open_stored_results(held.database, held.store, name),
             logs=lambda name: read_logs(held.database, held.store, name),
             gate_files=GateFiles(overrides=lambda: people, log=_log),
             deliveries=lambda count: _deliveries()[:count],
@@ -169,9 +169,9 @@ def _night(number: int, held: History, folder: Path) -> Iterator[PastScenario]:
 
 
 def _everything() -> Any:
-    from meshkit_chaos.history.model import Ask  # noqa: PLC0415  # only here
+    from meshkit_chaos.history.data_model import ResultQuery  # noqa: PLC0415  # only here
 
-    return Ask(invalidated=True)
+    return ResultQuery(invalidated=True)
 
 
 def _verdicts(number: int) -> dict[str, VerdictName]:
@@ -199,17 +199,17 @@ def _log() -> bytes:
         (1, False, [{"code": "failed", "scenario": "accepted"}], []),
         (0, True, [{"code": "waived", "scenario": "accepted"}], [{"id": "slower-for-now", "refusal": ""}]),
     )
-    before, lines = NOTHING, b""
+    before, lines = GENESIS_HASH, b""
     for seq, (number, is_open, items, used) in enumerate(told):
         body = {"subject": _subject(number), "open": is_open, "items": items, "overrides": used, "sentence": HOSTILE}
-        entry = sealed(LogEntry(seq=seq, at=NOW - (24 * number + 5) * HOUR, kind="decision", body=body, before=before))
+        entry = seal_entry(LogEntry(seq=seq, at=NOW - (24 * number + 5) * HOUR, kind="decision", body=body, before=before))
         before, lines = entry.hash, lines + encode(entry) + b"\n"
     return lines
 
 
 def _deliveries() -> tuple[Delivery, ...]:
-    def one(number: int, state: State, title: str, *, error: str = "") -> Delivery:
-        action = Action(
+    def one(number: int, state: DeliveryState, title: str, *, error: str = "") -> Delivery:
+        action = NotifyAction(
             key=f"k{number}", channel="tickets" if number % 2 else "chat", thread="t", occasion="first-failure", at=NOW - HOUR,
             message=Message(title=title, lead="l", tone="bad"), reason="it failed for the first time",
             causes=(Cause(kind="failed", scenario=MARKED),),

@@ -12,7 +12,7 @@ from typing import Any
 
 import pytest
 
-from meshkit_chaos.history.index import History
+from meshkit_chaos.history.repository import History
 
 uvicorn: Any = pytest.importorskip("uvicorn", reason="pip install 'meshkit-chaos[dashboard]': the dashboard is served")
 pytest.importorskip("starlette", reason="pip install 'meshkit-chaos[dashboard]': the dashboard is served")
@@ -63,7 +63,7 @@ def serving(
     """The same parts as the command puts together; the history is read only from then on."""
     from meshkit_chaos.dashboard.server.serving import served_parts  # noqa: PLC0415  # needs what was looked for above
 
-    history.database.only_read()
+    history.database.make_read_only()
     shown: dict[str, Any] = {"policy": policy, "overrides": None, "log": None, "compare": "", "project": "mesh"}
     with answering(served_parts(history, host="127.0.0.1", names=names, runs=runs, **shown)) as client:
         yield client
@@ -72,10 +72,10 @@ def serving(
 @contextmanager
 def answering(served: Any) -> Iterator[Client]:
     """A server of these parts, on a port of its own."""
-    from meshkit_chaos.dashboard.server.app import application  # noqa: PLC0415  # as above
+    from meshkit_chaos.dashboard.server.app import create_app  # noqa: PLC0415  # as above
     from meshkit_chaos.dashboard.server.serving import SETTINGS  # noqa: PLC0415  # needs what was looked for above
 
-    settings = uvicorn.Config(application(served), port=0, **{**SETTINGS, "timeout_graceful_shutdown": 1})
+    settings = uvicorn.Config(create_app(served), port=0, **{**SETTINGS, "timeout_graceful_shutdown": 1})
     server = uvicorn.Server(settings)
     listening = settings.bind_socket()
     listening.listen(512)

@@ -19,11 +19,11 @@ MADE_RUN = "NIGHT03longname1"
 """A run without evidence at hand."""
 PAGES = (
     *PAGES,
-    paths.scenario("hostile-title"),
-    paths.scenario("long-name"),
+    paths.scenario_page("hostile-title"),
+    paths.scenario_page("long-name"),
     "invocation",
     "run",
-    paths.run(MADE_RUN),
+    paths.run_page(MADE_RUN),
 )
 
 ABSENT = {("file", paths.LIVE), ("server", paths.BY_VERSION), ("file", paths.BY_VERSION)}
@@ -34,11 +34,11 @@ def path_of(page: str, world: BrowserWorld) -> str:
     """``run`` and ``invocation`` stand for the newest one with evidence."""
     newest = world.sources.reader.newest(1)[0].invocation
     if page == "invocation":
-        return paths.invocation(newest)
+        return paths.invocation_page(newest)
     if page == "run":
         found = world.sources.reader.invocation(newest)
         assert found is not None
-        return paths.run(next(one for one in found[1] if one.scenario == "too-strict").runs[0].run)
+        return paths.run_page(next(one for one in found[1] if one.scenario == "too-strict").runs[0].run)
     return page
 
 

@@ -63,7 +63,7 @@ def test_everything_is_reached_by_tab(page: str, world: BrowserWorld, browser: A
 def test_the_arrow_keys_go_from_run_to_run(mode: str, browser: Any, homes: dict[str, str]) -> None:
     """A drawing is one stop of Tab; arrows go through its runs, each with a ring, and Enter opens the one that they are at."""
     with watched(browser, homes[mode], reduced_motion="reduce") as one:
-        shown = one.go(paths.scenario(MARKED))
+        shown = one.go(paths.scenario_page(MARKED))
         stops = shown.locator(".plot a[tabindex='0']")
         assert stops.count() == 1
         stops.focus()

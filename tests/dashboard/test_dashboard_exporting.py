@@ -13,10 +13,10 @@ import pytest
 from gate_worlds import NOW, history, invocation, one_run, result
 
 from meshkit_chaos.clock import ManualClock
-from meshkit_chaos.dashboard.export import export
+from meshkit_chaos.dashboard.data_sources import DashboardSettings, DataSources
 from meshkit_chaos.dashboard.shared import paths
 from meshkit_chaos.dashboard.site import Site
-from meshkit_chaos.dashboard.sources import DashboardSettings, Sources
+from meshkit_chaos.dashboard.static_export import export_site
 from meshkit_chaos.errors import UsageError
 
 
@@ -26,7 +26,7 @@ class Stopped(Exception):
 
 def site() -> Site:
     held = history(*(result("pass", hours=2 + 24 * night, invocation=f"I{night}") for night in range(3)))
-    return Site(Sources(reader=held, settings=DashboardSettings(project="mesh"), clock=ManualClock(wall_ns=NOW)))
+    return Site(DataSources(reader=held, settings=DashboardSettings(project="mesh"), clock=ManualClock(wall_ns=NOW)))
 
 
 def quietly(count: int) -> None:
@@ -40,26 +40,26 @@ def test_two_exports_into_one_folder_do_not_take_turns(tmp_path: Path) -> None:
     def meddling(count: int) -> None:
         if count == 1:
             with pytest.raises(UsageError, match="another export is writing") as refused:
-                export(site(), out, progress=quietly)
+                export_site(site(), out, progress=quietly)
             said.append(refused.value.message)
 
-    pages = export(site(), out, progress=meddling)
+    pages = export_site(site(), out, progress=meddling)
     assert len(said) == 1
     assert len(list(out.rglob("*.html"))) == pages
-    assert export(site(), out, progress=quietly) == pages
+    assert export_site(site(), out, progress=quietly) == pages
 
 
 def test_the_first_page_comes_last(tmp_path: Path) -> None:
     """An export that is stopped just before its end has no first page; one that has it leads nowhere into the void."""
     out = tmp_path / "out"
-    pages = export(site(), out, progress=quietly)
+    pages = export_site(site(), out, progress=quietly)
 
     def stop(count: int) -> None:
         if count == pages - 1:
             raise Stopped
 
     with pytest.raises(Stopped):
-        export(site(), tmp_path / "stopped", progress=stop)
+        export_site(site(), tmp_path / "stopped", progress=stop)
     assert not (tmp_path / "stopped" / paths.READINESS).exists()
     assert (out / paths.READINESS).is_file()
 
@@ -75,14 +75,14 @@ def test_pages_that_look_over_all_are_written_after_what_they_lead_to() -> None:
 def test_what_comes_in_while_an_export_is_written_is_led_to_nowhere_or_is_there() -> None:
     """The pages at the top are made last and know it: its own pages are written before them."""
     held = history(*(result("pass", hours=2 + 24 * night, invocation=f"I{night}") for night in range(3)))
-    made = Site(Sources(reader=held, settings=DashboardSettings(project="mesh"), clock=ManualClock(wall_ns=NOW)))
+    made = Site(DataSources(reader=held, settings=DashboardSettings(project="mesh"), clock=ManualClock(wall_ns=NOW)))
     late = result("fail", hours=1, invocation="LATE", scenario="network-cut", runs=(one_run("fail", prefix="LATE"),))
     written = {}
     for path, text in made.every():
         written[path] = text
-        if len(written) == 1 or path == paths.scenario("leader-killed"):
+        if len(written) == 1 or path == paths.scenario_page("leader-killed"):
             held.add(invocation([late]), [late])
-    assert paths.invocation("LATE") in written[paths.GRID]
+    assert paths.invocation_page("LATE") in written[paths.GRID]
     links = {
         posixpath.normpath(posixpath.join(posixpath.dirname(path), link.partition("#")[0].partition("?")[0]))
         for path, text in written.items()
@@ -100,7 +100,7 @@ def test_files_beside_the_pages_come_before_the_first_page_too(tmp_path: Path) -
             raise Stopped
 
     with pytest.raises(Stopped):
-        export(site(), tmp_path / "out", progress=stop, more=more)
+        export_site(site(), tmp_path / "out", progress=stop, extra_files=more)
     assert all((tmp_path / "out" / path).is_file() for path, _ in more)
 
 
@@ -114,5 +114,5 @@ def test_a_folder_that_cannot_be_held_alone_is_refused_by_name(tmp_path: Path, m
 
     monkeypatch.setattr(fcntl, "flock", no_locks)
     with pytest.raises(UsageError) as raised:
-        export(site(), tmp_path / "out", progress=quietly)
+        export_site(site(), tmp_path / "out", progress=quietly)
     assert str(raised.value) == golden

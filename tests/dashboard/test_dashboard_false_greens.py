@@ -11,33 +11,33 @@ from gate_worlds import HOUR, NOW, history, one_run, policy, result
 from msgspec import structs
 
 from meshkit_chaos.clock import ManualClock
-from meshkit_chaos.dashboard.cache.background_gate import GateAnswer, GateDecider
-from meshkit_chaos.dashboard.monitoring.feeds import Feeds
+from meshkit_chaos.dashboard.cache.background_gate import DecisionSnapshot, GateDecider
+from meshkit_chaos.dashboard.data_sources import DashboardSettings, DataSources
+from meshkit_chaos.dashboard.monitoring.status_feeds import StatusFeeds
 from meshkit_chaos.dashboard.shared import paths
 from meshkit_chaos.dashboard.site import Site
-from meshkit_chaos.dashboard.sources import DashboardSettings, Sources
 from meshkit_chaos.faults import CATALOGUE
 from meshkit_chaos.gate.decision import Decision
 from meshkit_chaos.gate.policy import Policy
-from meshkit_chaos.history.memory import MemoryHistory
-from meshkit_chaos.history.model import PastScenario
+from meshkit_chaos.history.data_model import PastScenario
+from meshkit_chaos.history.in_memory import MemoryHistory
 from meshkit_chaos.judge.verdict import EnvironmentName, VerdictName
 
 
-def sources(*results: PastScenario, rules: Policy | None = None, now: int = NOW) -> Sources:
+def sources(*results: PastScenario, rules: Policy | None = None, now: int = NOW) -> DataSources:
     held = history(*results) if results else MemoryHistory([], [])
-    return Sources(reader=held, settings=DashboardSettings(project="mesh", policy=rules), clock=ManualClock(wall_ns=now))
+    return DataSources(reader=held, settings=DashboardSettings(project="mesh", policy=rules), clock=ManualClock(wall_ns=now))
 
 
-def shown(made: Sources, path: str) -> str:
+def shown(made: DataSources, path: str) -> str:
     """What a reader sees, without tags."""
     page = Site(made).page(path)
     assert page is not None
     return re.sub(r"\s+", " ", re.sub(r"<[^>]*>", " ", page.partition("<main")[2].partition("<footer")[0]))
 
 
-def badge(made: Sources, path: str) -> str:
-    text = Feeds(made).badge(path)
+def badge(made: DataSources, path: str) -> str:
+    text = StatusFeeds(made).render_badge_at(path)
     assert text is not None
     return text.partition('aria-label="')[2].partition('"')[0]
 
@@ -87,7 +87,7 @@ def test_one_bad_night_is_not_called_unsteady() -> None:
 def test_one_bad_night_of_spread_strikes_is_not_made_up_for_by_a_lucky_one() -> None:
     """The first page says so until enough strikes passed, as the gate does."""
 
-    def spread(strikes: int) -> Sources:
+    def spread(strikes: int) -> DataSources:
         held = nights("pass", "fail", "pass", "pass")
         runs = [tuple(structs.replace(run, moment=1, spread=10**10) for run in one.runs * strikes) for one in held]
         return sources(*(structs.replace(one, runs=some) for one, some in zip(held, runs, strict=True)))
@@ -120,7 +120,7 @@ def test_an_environment_that_is_not_clean_is_told_first(state: EnvironmentName, 
     made = sources(result("inconclusive", runs=(left,), environment=state, invocation="I9", modules=("m",)))
     assert said in shown(made, path)[:200]
     assert "meshkit-chaos recover" in shown(made, path)
-    assert paths.relative(paths.invocation("I9"), here=path) in (Site(made).page(path) or "")
+    assert paths.relative(paths.invocation_page("I9"), here=path) in (Site(made).page(path) or "")
 
 
 def test_an_environment_that_was_put_right_is_not_told() -> None:
@@ -189,16 +189,16 @@ def test_an_invocation_leads_to_each_of_its_runs() -> None:
     """Whoever clicks on a cell of the grid comes to the invocation, and from there to the drawings of what failed."""
     runs = tuple(one_run("fail", number) for number in (1, 2, 3))
     made = sources(result("fail", runs=runs, invocation="I2"), result("pass", scenario="other", invocation="I2"))
-    page = Site(made).page(paths.invocation("I2")) or ""
+    page = Site(made).page(paths.invocation_page("I2")) or ""
     for run in ("R1", "R2", "R3"):
-        assert f'href="../{paths.run(run)}"' in page
-    assert "run details" in shown(made, paths.invocation("I2"))
+        assert f'href="../{paths.run_page(run)}"' in page
+    assert "run details" in shown(made, paths.invocation_page("I2"))
 
 
 def test_an_invocation_says_what_was_set_aside(golden) -> None:
     """Beside the verdict of the scenario, and not only in the small print of a run."""
     made = sources(result("pass", runs=(one_run("pass", invalidated="wrong build"),), invocation="I2"))
-    assert shown(made, paths.invocation("I2")) == golden
+    assert shown(made, paths.invocation_page("I2")) == golden
 
 
 def test_a_night_that_passed_long_ago_is_named_with_its_day() -> None:
@@ -221,7 +221,7 @@ def test_weeks_without_a_night_are_one_gap() -> None:
     page = shown(sources(*old, rules=rules), paths.GRID)
     assert "40 nightly runs missed" in page
     assert page.count("did not run") == 3  # the days of the short gap
-    assert "meshkit_chaos_nights_missed 43" in Feeds(sources(*old, rules=rules)).metrics()
+    assert "meshkit_chaos_nights_missed 43" in StatusFeeds(sources(*old, rules=rules)).metrics()
 
 
 def on(branch: str, verdict: VerdictName, hours: float) -> PastScenario:
@@ -258,15 +258,15 @@ def test_dirt_is_told_however_much_ran_elsewhere() -> None:
     busy = [result("pass", hours=2 + number, invocation=f"B{number}") for number in range(50)]
     made = sources(*busy, dirty)
     assert "The environment lab-2 was left dirty" in shown(made, paths.READINESS)
-    assert 'environment_state{environment_class="lab-2",state="dirty"} 1' in Feeds(made).metrics()
+    assert 'environment_state{environment_class="lab-2",state="dirty"} 1' in StatusFeeds(made).metrics()
 
 
 class Thinking(GateDecider):
     """The gate, which takes its time."""
 
-    def answer(self, about: object, make: object) -> GateAnswer:
-        del about, make
-        return GateAnswer(current=False)
+    def answer(self, inputs: object, compute: object) -> DecisionSnapshot:
+        del inputs, compute
+        return DecisionSnapshot(current=False)
 
 
 def test_a_gate_that_has_not_decided_is_not_open() -> None:
@@ -286,9 +286,9 @@ def test_a_gate_that_has_not_decided_is_not_open() -> None:
 class Remembering(GateDecider):
     """The gate, which decides anew and says meanwhile what it said before."""
 
-    def answer(self, about: object, make: Callable[[], Decision | None]) -> GateAnswer:
-        del about
-        return GateAnswer(decision=make(), current=False)
+    def answer(self, inputs: object, compute: Callable[[], Decision | None]) -> DecisionSnapshot:
+        del inputs
+        return DecisionSnapshot(decision=compute(), current=False)
 
 
 def test_what_the_gate_said_before_has_no_green_sign() -> None:
@@ -300,9 +300,9 @@ def test_what_the_gate_said_before_has_no_green_sign() -> None:
     assert "The previous decision is shown below" in shown(made, paths.GATE)
 
 
-def head_of(made: Sources, name: str) -> str:
+def head_of(made: DataSources, name: str) -> str:
     """The heading and the first words of the page of a scenario."""
-    return shown(made, paths.scenario(name)).partition(" converge-one-leader")[0]
+    return shown(made, paths.scenario_page(name)).partition(" converge-one-leader")[0]
 
 
 def test_the_page_of_a_scenario_is_headed_by_what_counts(golden) -> None:
@@ -330,7 +330,7 @@ def test_dirt_is_not_forgotten_because_others_run_often() -> None:
     often = [result("pass", hours=2 + n, invocation=f"I9{n}") for n in range(70)]
     made = sources(dirty, *often)
     assert "staging was left dirty" in shown(made, paths.READINESS)
-    assert 'environment_state{environment_class="staging",state="dirty"} 1' in Feeds(made).metrics()
+    assert 'environment_state{environment_class="staging",state="dirty"} 1' in StatusFeeds(made).metrics()
 
 
 @pytest.mark.parametrize("last", ["eu", "us"])
@@ -342,15 +342,15 @@ def test_only_its_own_clean_run_clears_a_dirty_cluster(last: str) -> None:
     held.add(structs.replace(history(dirty).invocations()[0], environment="dirty"), [dirty])
     made = dataclasses.replace(sources(), reader=held)
     assert ("The environment lab-1 in eu was left dirty" in shown(made, paths.READINESS)) == (last == "us")
-    assert f'environment_state{{environment_class="lab-1",state="dirty"}} {int(last == "us")}' in Feeds(made).metrics()
+    assert f'environment_state{{environment_class="lab-1",state="dirty"}} {int(last == "us")}' in StatusFeeds(made).metrics()
 
 
 @pytest.mark.parametrize("module", ["Согласование журнала и восстановление состояния", "日本語" * 20, "a b" * 60])
 def test_a_long_module_name_has_a_badge_of_its_own(module: str) -> None:
     """The file name fits a file system, and the server finds the same badge under it."""
     made = sources(result("fail", modules=(module + "1",)), result("pass", scenario="other", modules=(module + "2",)))
-    badges = {path: text for path, text in Feeds(made).badges() if path.startswith("badge/module/")}
+    badges = {path: text for path, text in StatusFeeds(made).render_all_badges() if path.startswith("badge/module/")}
     assert len(set(badges.values())) == 2
     for path, text in badges.items():
         assert len(path.rpartition("/")[2].encode()) <= 255
-        assert Feeds(made).badge(path.removeprefix("badge/")) == text
+        assert StatusFeeds(made).render_badge_at(path.removeprefix("badge/")) == text

@@ -12,20 +12,20 @@ from history_builder import TWO, evidence_of, opened, variant, written
 
 from meshkit_chaos.campaign.sequential import interval
 from meshkit_chaos.clock import ManualClock
-from meshkit_chaos.dashboard.export import MARK, export
+from meshkit_chaos.dashboard.data_sources import DashboardSettings, DataSources, GateFiles
 from meshkit_chaos.dashboard.shared import paths
-from meshkit_chaos.dashboard.shared.paths import plain, unquoted
+from meshkit_chaos.dashboard.shared.paths import decode_name, encode_name
 from meshkit_chaos.dashboard.site import Site
-from meshkit_chaos.dashboard.sources import DashboardSettings, GateFiles, Sources
-from meshkit_chaos.deliver.action import Action, Delivery, Receipt, State
-from meshkit_chaos.deliver.cause import Cause
-from meshkit_chaos.deliver.message import Message
+from meshkit_chaos.dashboard.static_export import MARKER_FILE, export_site
 from meshkit_chaos.errors import UsageError
-from meshkit_chaos.history.cells import cell_of
-from meshkit_chaos.history.memory import MemoryHistory
-from meshkit_chaos.history.model import Ask
-from meshkit_chaos.history.overview import Overview
-from meshkit_chaos.history.unpacked import results_of
+from meshkit_chaos.history.bundle_extraction import open_stored_results
+from meshkit_chaos.history.data_model import ResultQuery
+from meshkit_chaos.history.in_memory import MemoryHistory
+from meshkit_chaos.history.overview_reader import DatabaseOverview
+from meshkit_chaos.history.result_cells import summarise_as_cell
+from meshkit_chaos.notify.delivery_types import Delivery, DeliveryState, NotifyAction, Receipt
+from meshkit_chaos.notify.failure_cause import Cause
+from meshkit_chaos.notify.message_content import Message
 
 NIGHTLY = b"""version: 1
 match: commit
@@ -39,7 +39,7 @@ def site(held: MemoryHistory, *, nightly: bool = False) -> Site:
     settings = DashboardSettings(
         project="mesh", policy=policy(NIGHTLY) if nightly else None, compare="https://forge/c/{last}...{first}"
     )
-    return Site(Sources(reader=held, settings=settings, clock=ManualClock(wall_ns=NOW)))
+    return Site(DataSources(reader=held, settings=settings, clock=ManualClock(wall_ns=NOW)))
 
 
 def text_of(page: str | None) -> str:
@@ -84,7 +84,7 @@ def test_an_announced_scenario_without_a_result_is_lost_and_no_pass() -> None:
 
     held.add(invocation([result("pass", invocation="I1")], "vanished"), [result("pass", invocation="I1")])
     assert "scheduled, but left no result" in (site(held).page(paths.GRID) or "")
-    assert "vanished" in text_of(site(held).page(paths.invocation("I1")))
+    assert "vanished" in text_of(site(held).page(paths.invocation_page("I1")))
 
 
 def test_readiness_tells_a_regression_with_both_commits() -> None:
@@ -153,8 +153,8 @@ def test_hostile_names_are_shown_and_nothing_more() -> None:
 @pytest.mark.parametrize("name", ["leader-killed", "..", ".", "a/b", "a~2fb", "ü ", "", "a" * 50, "~", "x.html"])
 def test_names_come_back_from_their_files(name: str) -> None:
     """A file's name tells which scenario it is of, and stays in its folder."""
-    told = plain(name)
-    assert unquoted(told) == name
+    told = encode_name(name)
+    assert decode_name(told) == name
     assert "/" not in told
     assert told not in {".", ".."}
 
@@ -166,7 +166,7 @@ def test_every_link_leads_somewhere(tmp_path: Path) -> None:
         result("fail", scenario="two", invocation="A", hours=2, modules=("m",)),
         result("pass", scenario="two", invocation="B", hours=30, modules=("m",)),
     )
-    export(site(held), tmp_path / "site", progress=lambda count: None)
+    export_site(site(held), tmp_path / "site", progress=lambda count: None)
     for file in (tmp_path / "site").rglob("*.html"):
         for href in re.findall(r'href="([^"]+)"', file.read_text(encoding="utf-8")):
             if href.startswith(("http", "#sign-", "#main", "data:,")):
@@ -182,12 +182,12 @@ def test_an_export_refuses_a_folder_that_is_not_its_own(tmp_path: Path, golden) 
     """Somebody else's files are not mixed with pages; an earlier export is replaced, and what is gone is taken away."""
     (tmp_path / "mine.txt").write_text("mine", encoding="utf-8")
     with pytest.raises(UsageError) as raised:
-        export(site(history(result("pass"))), tmp_path, progress=lambda count: None)
+        export_site(site(history(result("pass"))), tmp_path, progress=lambda count: None)
     assert str(raised.value) == golden
     out = tmp_path / "site"
-    export(site(history(result("pass", scenario="old"))), out, progress=lambda count: None)
-    export(site(history(result("pass", scenario="new"))), out, progress=lambda count: None)
-    assert (out / MARK).is_file()
+    export_site(site(history(result("pass", scenario="old"))), out, progress=lambda count: None)
+    export_site(site(history(result("pass", scenario="new"))), out, progress=lambda count: None)
+    assert (out / MARKER_FILE).is_file()
     assert [file.name for file in (out / "scenario").iterdir()] == ["new.html"]
 
 
@@ -196,11 +196,11 @@ def test_cells_are_the_same_from_a_database_and_from_memory(tmp_path: Path) -> N
     with opened(tmp_path / "history") as held:
         for number in range(3):
             held.add(written(variant(evidence_of(TWO), number * 90_000), tmp_path / f"out{number}"))
-        overview = Overview(held.database)
-        whole = held.results(Ask(invalidated=True))
+        overview = DatabaseOverview(held.database)
+        whole = held.results(ResultQuery(invalidated=True))
         names = [one.invocation for one in overview.newest(10)]
         told = sorted(overview.cells(names), key=lambda cell: (cell.invocation, cell.scenario))
-        assert told == sorted(map(cell_of, whole), key=lambda cell: (cell.invocation, cell.scenario))
+        assert told == sorted(map(summarise_as_cell, whole), key=lambda cell: (cell.invocation, cell.scenario))
         assert len(told) == 6
         assert len(overview.newest(2)) == 2
 
@@ -219,7 +219,9 @@ def test_how_long_ago_is_counted_from_now() -> None:
     held = history(result("pass", hours=35, modules=("m",)))
     fresh = site(held)
     assert "is ready" in text_of(fresh.page(paths.READINESS))
-    later = Site(Sources(reader=held, settings=DashboardSettings(project="mesh"), clock=ManualClock(wall_ns=NOW + 2 * HOUR)))
+    later = Site(
+        DataSources(reader=held, settings=DashboardSettings(project="mesh"), clock=ManualClock(wall_ns=NOW + 2 * HOUR))
+    )
     assert "Stale" in text_of(later.page(paths.READINESS))
 
 
@@ -259,7 +261,7 @@ def test_a_changed_log_is_told() -> None:
     """The page of the gate verifies the log that it shows."""
     broken = b'{"seq":0}\n'
     held = Site(
-        Sources(
+        DataSources(
             reader=history(result("pass")),
             settings=DashboardSettings(project="mesh"),
             clock=ManualClock(wall_ns=NOW),
@@ -283,17 +285,17 @@ def test_a_run_is_shown_from_its_evidence(tmp_path: Path) -> None:
     """The page of a run draws its record; where the evidence is gone it says so and still tells what the index knows."""
     with opened(tmp_path / "history") as held:
         held.add(written(variant(evidence_of(TWO), 0), tmp_path / "out"))
-        run = held.results(Ask())[0].runs[0].run
-        overview = Overview(held.database)
-        bare = Sources(reader=overview, settings=DashboardSettings(project="mesh"), clock=ManualClock(wall_ns=NOW))
-        whole = Site(replace(bare, evidence=lambda invocation: results_of(held.database, held.store, invocation)))
-        page = whole.page(paths.run(run)) or ""
+        run = held.results(ResultQuery())[0].runs[0].run
+        overview = DatabaseOverview(held.database)
+        bare = DataSources(reader=overview, settings=DashboardSettings(project="mesh"), clock=ManualClock(wall_ns=NOW))
+        whole = Site(replace(bare, evidence=lambda invocation: open_stored_results(held.database, held.store, invocation)))
+        page = whole.page(paths.run_page(run)) or ""
         assert "Timeline" in page
         assert "Try a different limit" in page
-        assert "not available" in (Site(bare).page(paths.run(run)) or "")
+        assert "not available" in (Site(bare).page(paths.run_page(run)) or "")
         for name in held.bundles().values():
             held.store.remove(name)
-        assert "Timeline" not in (whole.page(paths.run(run)) or "")
+        assert "Timeline" not in (whole.page(paths.run_page(run)) or "")
 
 
 @pytest.mark.parametrize(
@@ -307,9 +309,9 @@ def test_what_is_not_there_is_no_page(path: str) -> None:
 def test_what_was_sent_is_shown_with_what_needs_somebody_first() -> None:
     """A dead delivery stands above one that arrived; a link is one only where it is http; the scenario tells of its own."""
 
-    def one(key: str, state: State, url: str, scenario: str) -> Delivery:
+    def one(key: str, state: DeliveryState, url: str, scenario: str) -> Delivery:
         message = Message(title=f"about {scenario}", lead="", tone="bad")
-        action = Action(
+        action = NotifyAction(
             key=key,
             channel="tracker",
             thread=scenario,
@@ -323,7 +325,7 @@ def test_what_was_sent_is_shown_with_what_needs_somebody_first() -> None:
 
     told = (one("a", "delivered", "https://forge/1", "leader-killed"), one("b", "dead", "javascript:alert(1)", "other"))
     held = Site(
-        Sources(
+        DataSources(
             reader=history(result("fail")),
             settings=DashboardSettings(project="mesh"),
             clock=ManualClock(wall_ns=NOW),
@@ -334,15 +336,15 @@ def test_what_was_sent_is_shown_with_what_needs_somebody_first() -> None:
     assert "javascript:" not in page
     assert text_of(page).index("about other") < text_of(page).index("about leader-killed")
     assert "1 delivery needs attention" in text_of(page)
-    assert "about leader-killed" in text_of(held.page(paths.scenario("leader-killed")))
-    assert "about other" not in text_of(held.page(paths.scenario("leader-killed")))
+    assert "about leader-killed" in text_of(held.page(paths.scenario_page("leader-killed")))
+    assert "about other" not in text_of(held.page(paths.scenario_page("leader-killed")))
 
 
 def test_a_cell_shows_the_time_that_decided() -> None:
     """A pass with a failed run in it shows what the passing runs took."""
     runs = (one_run("fail", 1), one_run("pass", 2))
-    assert cell_of(result("pass", runs=runs, flaky=True)).hi == 1_200_000_000
-    assert cell_of(result("fail", runs=runs)).hi == 8_000_000_000
+    assert summarise_as_cell(result("pass", runs=runs, flaky=True)).hi == 1_200_000_000
+    assert summarise_as_cell(result("fail", runs=runs)).hi == 8_000_000_000
 
 
 def test_an_export_says_what_it_cannot_write(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, golden) -> None:
@@ -351,7 +353,7 @@ def test_an_export_says_what_it_cannot_write(tmp_path: Path, monkeypatch: pytest
     (tmp_path / "file").write_text("mine", encoding="utf-8")
     for place in (tmp_path / "file", tmp_path / "file" / "below"):
         with pytest.raises(UsageError) as raised:
-            export(made, place, progress=lambda count: None)
+            export_site(made, place, progress=lambda count: None)
         assert str(raised.value) == golden
     assert (tmp_path / "file").read_text(encoding="utf-8") == "mine"
 
@@ -360,7 +362,7 @@ def test_an_export_says_what_it_cannot_write(tmp_path: Path, monkeypatch: pytest
 
     monkeypatch.setattr(Path, "replace", full)
     with pytest.raises(UsageError) as raised:
-        export(made, tmp_path / "site", progress=lambda count: None)
+        export_site(made, tmp_path / "site", progress=lambda count: None)
     assert str(raised.value) == golden
 
 
@@ -369,22 +371,22 @@ def test_an_export_writes_through_no_link(tmp_path: Path) -> None:
     made = site(history(result("pass")))
     out, mine = tmp_path / "site", tmp_path / "mine.txt"
     mine.write_text("mine", encoding="utf-8")
-    export(made, out, progress=lambda count: None)
-    for name in (MARK, "index.html"):
+    export_site(made, out, progress=lambda count: None)
+    for name in (MARKER_FILE, "index.html"):
         (out / name).unlink()
         (out / name).symlink_to(mine)
-    export(made, out, progress=lambda count: None)
+    export_site(made, out, progress=lambda count: None)
     assert mine.read_text(encoding="utf-8") == "mine"
     assert not (out / "index.html").is_symlink()
     elsewhere = tmp_path / "elsewhere"
     (out / "run").rename(elsewhere)
     (out / "run").symlink_to(elsewhere)
     with pytest.raises(UsageError, match="link"):
-        export(made, out, progress=lambda count: None)
+        export_site(made, out, progress=lambda count: None)
     (out / "run").unlink()
     (elsewhere / "kept.tar.gz").write_bytes(b"theirs")
     (out / "evidence").symlink_to(elsewhere)
-    export(made, out, progress=lambda count: None)
+    export_site(made, out, progress=lambda count: None)
     assert (elsewhere / "kept.tar.gz").read_bytes() == b"theirs"
 
 
@@ -392,7 +394,7 @@ def test_a_scenario_that_the_policy_does_not_require_is_not_called_blocking() ->
     """The gate is open, and the page explains why it still lists the failure."""
     held = history(result("pass"), result("fail", scenario="experiment", invocation="I2"))
     settings = DashboardSettings(project="mesh", policy=policy())
-    shown = text_of(Site(Sources(reader=held, settings=settings, clock=ManualClock(wall_ns=NOW))).page(paths.READINESS))
+    shown = text_of(Site(DataSources(reader=held, settings=settings, clock=ManualClock(wall_ns=NOW))).page(paths.READINESS))
     assert ("OPEN" in shown, "Blocking" in shown, "only the scenarios that its policy requires" in shown) == (True, False, True)
 
 

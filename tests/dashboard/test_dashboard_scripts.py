@@ -10,11 +10,11 @@ from pathlib import Path
 from history_builder import TWO, evidence_of, opened, written
 
 from meshkit_chaos.clock import ManualClock
+from meshkit_chaos.dashboard.data_sources import DashboardSettings, DataSources
 from meshkit_chaos.dashboard.shared import paths
 from meshkit_chaos.dashboard.site import Site
-from meshkit_chaos.dashboard.sources import DashboardSettings, Sources
-from meshkit_chaos.history.overview import Overview
-from meshkit_chaos.history.unpacked import results_of
+from meshkit_chaos.history.bundle_extraction import open_stored_results
+from meshkit_chaos.history.overview_reader import DatabaseOverview
 
 
 def test_each_page_allows_its_own_script_by_its_digest(tmp_path: Path) -> None:
@@ -22,16 +22,16 @@ def test_each_page_allows_its_own_script_by_its_digest(tmp_path: Path) -> None:
     with opened(tmp_path / "history") as held:
         held.add(written(evidence_of(TWO), tmp_path / "out"))
         made = Site(
-            Sources(
-                reader=Overview(held.database),
+            DataSources(
+                reader=DatabaseOverview(held.database),
                 settings=DashboardSettings(project="mesh"),
                 clock=ManualClock(),
-                evidence=lambda invocation: results_of(held.database, held.store, invocation),
+                evidence=lambda invocation: open_stored_results(held.database, held.store, invocation),
             )
         )
-        run = Overview(held.database).invocation(held.invocations()[0].invocation)
+        run = DatabaseOverview(held.database).invocation(held.invocations()[0].invocation)
         assert run is not None
-        drawn, grid = made.page(paths.run(run[1][0].runs[0].run)) or "", made.page(paths.GRID) or ""
+        drawn, grid = made.page(paths.run_page(run[1][0].runs[0].run)) or "", made.page(paths.GRID) or ""
     for page in (drawn, grid):
         policy = re.search(r'http-equiv="Content-Security-Policy" content="([^"]*)"', page)
         assert policy is not None

@@ -17,22 +17,22 @@ from gate_worlds import NOW, SECOND, decided, history, one_run, overrides, polic
 from history_builder import JOURNAL, TWO, evidence_of, opened, variant, written
 
 from meshkit_chaos.clock import ManualClock
-from meshkit_chaos.dashboard.shared.runs_in_progress import JournalFollower, RunWatcher, server_sent_events
+from meshkit_chaos.dashboard.data_sources import DashboardSettings, DataSources, GateFiles
+from meshkit_chaos.dashboard.shared.runs_in_progress import JournalFollower, RunWatcher, format_server_sent_events
 from meshkit_chaos.dashboard.site import Site
-from meshkit_chaos.dashboard.sources import DashboardSettings, GateFiles, Sources
-from meshkit_chaos.deliver.action import Action, Delivery, Receipt, State
-from meshkit_chaos.deliver.cause import Cause
-from meshkit_chaos.deliver.message import Message
-from meshkit_chaos.gate.log import NOTHING, LogEntry, sealed
+from meshkit_chaos.gate.audit_log import GENESIS_HASH, LogEntry, seal_entry
 from meshkit_chaos.gate.overrides import Accepted, Override
-from meshkit_chaos.history.memory import MemoryHistory
-from meshkit_chaos.history.model import Ask, PastInvocation, PastScenario
-from meshkit_chaos.history.overview import Overview
-from meshkit_chaos.history.unpacked import results_of
-from meshkit_chaos.journal.binaries import BinaryClass, BinaryFacts
+from meshkit_chaos.history.bundle_extraction import open_stored_results
+from meshkit_chaos.history.data_model import PastInvocation, PastScenario, ResultQuery
+from meshkit_chaos.history.in_memory import MemoryHistory
+from meshkit_chaos.history.overview_reader import DatabaseOverview
+from meshkit_chaos.journal.binary_facts import BinaryClass, BinaryFacts
+from meshkit_chaos.json_codec import encode
 from meshkit_chaos.judge.verdict import EnvironmentName, OutcomeName, VerdictName
-from meshkit_chaos.report.escape import one_line
-from meshkit_chaos.slo.codec import encode
+from meshkit_chaos.notify.delivery_types import Delivery, DeliveryState, NotifyAction, Receipt
+from meshkit_chaos.notify.failure_cause import Cause
+from meshkit_chaos.notify.message_content import Message
+from meshkit_chaos.report.text_escaping import one_line
 from thoroughness import some
 
 CORPUS: list[str] = json.loads(Path(__file__).with_name("attacks.json").read_text(encoding="utf-8"))
@@ -101,11 +101,11 @@ def world(attacks: Iterator[str] | None) -> Iterator[tuple[str, str]]:
     before = changed(put)
     held = MemoryHistory([about(put, past) for past in (one, older, *before)], [one, older, *before])
     message = Message(title="t", lead="l", tone="bad")
-    action = Action(
+    action = NotifyAction(
         key="k", channel="c", thread="t", occasion="first-failure", message=put(message), reason=put("r"), at=NOW,
         causes=(Cause(kind="missed", scenario="leader-killed"),),
     )  # fmt: skip
-    states: tuple[State, ...] = ("delivered", "dead")
+    states: tuple[DeliveryState, ...] = ("delivered", "dead")
     told = tuple(
         Delivery(action=action, state=state, error=put("e"), receipt=put(Receipt(did="d", url="https://forge/1")))
         for state in states
@@ -127,7 +127,7 @@ def world(attacks: Iterator[str] | None) -> Iterator[tuple[str, str]]:
     settings = DashboardSettings(project=put("mesh"), policy=policy(), compare="https://forge/{last}/{first}", served=True)
     files = GateFiles(overrides=lambda: people, log=lambda: log)
     clock = ManualClock(wall_ns=NOW)
-    made_of = Sources(reader=held, settings=settings, clock=clock, deliveries=lambda count: told[:count], gate_files=files)
+    made_of = DataSources(reader=held, settings=settings, clock=clock, deliveries=lambda count: told[:count], gate_files=files)
     return Site(made_of).every()
 
 
@@ -166,7 +166,7 @@ def about(put: Any, one: PastScenario) -> PastInvocation:
 
 def logged(body: dict[str, Any], *, kind: str = "decision") -> bytes:
     """A log of one line, whole in itself."""
-    return encode(sealed(LogEntry(seq=0, at=NOW, kind=kind, body=body, before=NOTHING))) + b"\n"
+    return encode(seal_entry(LogEntry(seq=0, at=NOW, kind=kind, body=body, before=GENESIS_HASH))) + b"\n"
 
 
 def test_the_harmless_world_shows_every_part_of_a_scenario() -> None:
@@ -224,14 +224,14 @@ def test_no_text_of_a_record_becomes_markup(turn: int, tmp_path: Path) -> None:
     evidence = evidence_of(TWO)
     with opened(tmp_path / "history") as held:
         held.add(written(variant(attacked(evidence, turned(turn)), 0), tmp_path / "out"))
-        made_of = Sources(
-            reader=Overview(held.database),
+        made_of = DataSources(
+            reader=DatabaseOverview(held.database),
             settings=DashboardSettings(project="mesh", served=True),
             clock=ManualClock(wall_ns=NOW),
-            evidence=lambda invocation: results_of(held.database, held.store, invocation),
+            evidence=lambda invocation: open_stored_results(held.database, held.store, invocation),
         )
         site = Site(made_of)
-        for one in held.results(Ask(invalidated=True)):
+        for one in held.results(ResultQuery(invalidated=True)):
             for run in one.runs:
                 page = site.page(f"run/{run.run}.html") or ""
                 assert page.count("<script") == 1
@@ -242,7 +242,7 @@ def test_no_text_of_a_record_becomes_markup(turn: int, tmp_path: Path) -> None:
     lines = JournalFollower(tmp_path / "out/runs/leader-killed/001", "k").more()
     assert lines
     watch = RunWatcher(tmp_path, ManualClock(wall_ns=10**30))
-    for message in server_sent_events(watch.look(), last=None):
+    for message in format_server_sent_events(watch.read_load(), last=None):
         assert message.count("\n\n") == 1
         assert message.endswith("\n\n")
 
@@ -270,7 +270,7 @@ def test_no_text_of_a_waiver_becomes_markup(turn: int) -> None:
     log = logged(json.loads(encode(decided(held, file=people))))
     files = GateFiles(overrides=lambda: people, log=lambda: log)
     settings = DashboardSettings(project="mesh", policy=policy())
-    site = Site(Sources(reader=held, settings=settings, clock=ManualClock(wall_ns=NOW), gate_files=files))
+    site = Site(DataSources(reader=held, settings=settings, clock=ManualClock(wall_ns=NOW), gate_files=files))
     pages = {path: text for path, text in site.every() if "/" not in path}
     assert "Waived by an override in 1.4.2" in pages["index.html"]
     for path, text in pages.items():

@@ -7,15 +7,15 @@ import re
 import pytest
 from gate_worlds import NOW, SECOND, decided, history, one_run, policy, result
 
+from meshkit_chaos.bisect.failure_history import find_recorded_failures
 from meshkit_chaos.clock import ManualClock
-from meshkit_chaos.culprit.red_night import red_nights
-from meshkit_chaos.dashboard.monitoring.latest_results import latest
+from meshkit_chaos.dashboard.data_sources import DashboardSettings, DataSources
+from meshkit_chaos.dashboard.monitoring.latest_results import load_latest_results
 from meshkit_chaos.dashboard.shared import paths
 from meshkit_chaos.dashboard.site import Site
-from meshkit_chaos.dashboard.sources import DashboardSettings, Sources
-from meshkit_chaos.gate.mending import STRIKES
-from meshkit_chaos.history.memory import MemoryHistory
-from meshkit_chaos.history.model import PastScenario
+from meshkit_chaos.gate.fix_confirmation import REQUIRED_PASSES
+from meshkit_chaos.history.data_model import PastScenario
+from meshkit_chaos.history.in_memory import MemoryHistory
 from meshkit_chaos.judge.verdict import VerdictName
 
 COMMITS = ("900d", "bad", "c0ffee")
@@ -36,17 +36,17 @@ def nights(signs: str, *, clusters: int = 3, strikes: int = 1, name: str = "eu-{
 
 
 def text_of(path: str, reader: MemoryHistory) -> str:
-    site = Site(Sources(reader=reader, settings=DashboardSettings(project="mesh"), clock=ManualClock(wall_ns=NOW)))
+    site = Site(DataSources(reader=reader, settings=DashboardSettings(project="mesh"), clock=ManualClock(wall_ns=NOW)))
     return " ".join(re.sub(r"<[^>]*>", " ", site.page(path) or "").split())
 
 
 def test_strikes_elsewhere_do_not_show_that_it_was_mended(golden) -> None:
     """With a dozen clusters, one lucky night would do. The printed command names the cluster."""
-    decision = decided(nights(".x.", clusters=STRIKES + 1), policy(POLICY))
+    decision = decided(nights(".x.", clusters=REQUIRED_PASSES + 1), policy(POLICY))
     assert not decision.open
     assert decision.items[0].sentence == golden
     assert "--subject cluster=eu-0" in decision.items[0].remedy
-    assert decided(nights(".x.", strikes=STRIKES), policy(POLICY)).open
+    assert decided(nights(".x.", strikes=REQUIRED_PASSES), policy(POLICY)).open
 
 
 @pytest.mark.parametrize(("clusters", "name"), [(3, "eu-{cluster}"), (100, "eu-{cluster}"), (1, "kind-{night}")])
@@ -56,7 +56,7 @@ def test_gate_and_bisect_know_since_when(clusters: int, name: str) -> None:
     (item,) = decided(reader, policy(POLICY)).items
     assert [one and one.subject["commit"] for one in (item.last_good, item.first_bad)] == ["900d", "bad"]
     assert item.sentence.startswith(f"cluster {name.format(night=2, cluster=0)}: ")
-    (red,) = red_nights(reader, scenarios=["leader-killed"], environment_class="lab-1", branch=None)
+    (red,) = find_recorded_failures(reader, scenarios=["leader-killed"], environment_class="lab-1", branch=None)
     assert (red.good, red.bad, red.current, red.first) == ("900d", "bad", True, False)
 
 
@@ -71,9 +71,9 @@ def test_a_misspelt_cluster_is_shown_beside_those_that_reported(golden) -> None:
 def test_the_pages_name_the_cluster_and_its_last_good_build(clusters: int) -> None:
     """Neither they nor the metrics go by whichever cluster ended last."""
     reader = nights(".xx", clusters=clusters)
-    assert [one.verdict for one in latest(reader, ())] == ["fail"]
+    assert [one.verdict for one in load_latest_results(reader, ())] == ["fail"]
     assert re.search(
-        r"Fail About.*cluster eu-0: .*ast good 900d .{12}, first bad bad", text_of(paths.scenario("leader-killed"), reader)
+        r"Fail About.*cluster eu-0: .*ast good 900d .{12}, first bad bad", text_of(paths.scenario_page("leader-killed"), reader)
     )
     assert re.search(r"failed in eu-0 on .* 900d \S+ → bad ", text_of(paths.READINESS, reader))
     assert f"c0ffee eu-{clusters - 1}" in text_of(paths.GRID, reader)

@@ -14,10 +14,10 @@ from documentation import DOCS, Page
 from test_docs_run import play
 
 from meshkit_chaos.dashboard.shared import paths
-from meshkit_chaos.deliver.outbox import Outbox
 from meshkit_chaos.demo_history.story import ACCEPTED, CREEP, DOUBLED, MISSING, NIGHTS, OFTEN, REFUSED, STEP, commit, nights
-from meshkit_chaos.history.model import PastInvocation
+from meshkit_chaos.history.data_model import PastInvocation
 from meshkit_chaos.history.opening import open_history
+from meshkit_chaos.notify.outbox import Outbox
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(1200)]
 WALK = Page(DOCS / "dashboard.md")
@@ -96,7 +96,7 @@ def test_every_night_has_a_page_and_those_that_did_not_come_have_none(
 ) -> None:
     """Both branches, each night once."""
     assert len(invocations) == len(nights())
-    assert all((site / paths.invocation(one.invocation)).is_file() for one in invocations)
+    assert all((site / paths.invocation_page(one.invocation)).is_file() for one in invocations)
     commits = {one.subject["commit"] for one in invocations}
     assert commits == {night.commit for night in nights()}
     assert not commits & {commit(number) for number in MISSING}
@@ -135,6 +135,6 @@ def test_the_night_that_began_out_of_order_is_invalid_and_no_pass(site: Path, in
     """Two leaders before anything was injected: nothing was, and the run proves nothing."""
     ((number, scenario),) = DOUBLED.items()
     (night,) = [one for one in invocations if one.subject["commit"] == commit(number)]
-    text = said(site, paths.invocation(night.invocation))
+    text = said(site, paths.invocation_page(night.invocation))
     assert "Invalid" in text
     assert scenario in text

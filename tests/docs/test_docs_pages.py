@@ -16,17 +16,17 @@ import pytest
 from documentation import DOCS, ROOT, Page, generator, pages
 
 from meshkit_chaos.cli.app import USAGE
-from meshkit_chaos.deliver.load import load_routing
 from meshkit_chaos.errors import ChaosError
 from meshkit_chaos.faults import CATALOGUE
-from meshkit_chaos.gate.load import load_policy
+from meshkit_chaos.gate.policy_loader import load_policy
 from meshkit_chaos.journal import events as ev
 from meshkit_chaos.judge.exit_code import DIRTY, FAIL, PASS, UNDECIDED
+from meshkit_chaos.notify.routes_loader import load_routing
 from meshkit_chaos.pipelines.matrix import load_matrix
 from meshkit_chaos.pipelines.parsing import read_definition
-from meshkit_chaos.promql.subset import AGGREGATIONS, FUNCTIONS
+from meshkit_chaos.promql.supported_subset import AGGREGATIONS, FUNCTIONS
 from meshkit_chaos.scenario.environment import EnvironmentDescription
-from meshkit_chaos.scenario.load import Loaded, load_environment, load_scenarios
+from meshkit_chaos.scenario.load import LoadResult, load_environment, load_scenarios
 from meshkit_chaos.scenario.load_tests import load_tests
 
 PAGES = {page.name: page for page in pages()}
@@ -161,7 +161,7 @@ def test_every_kind_of_environment_and_fault_has_its_place_in_the_manual() -> No
     assert [name for name in (*kinds, *CATALOGUE) if f"`{name}`" not in told] == []
 
 
-def loader(text: str) -> Callable[..., Loaded[Any]]:
+def loader(text: str) -> Callable[..., LoadResult[Any]]:
     """What reads a document with these keys."""
     kinds = {"tests:": load_tests, "requirements:": load_policy, "routes:": load_routing, "scenarios:": load_scenarios}
     kinds["clusters:"] = load_matrix

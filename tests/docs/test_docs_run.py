@@ -20,7 +20,7 @@ from pathlib import Path
 import pytest
 from documentation import Block, Page, pages
 
-from meshkit_chaos.environments.kinds.process.resolving import lab_folder
+from meshkit_chaos.environments.kinds.process.member_specs import lab_folder
 
 RUNNABLE = [page for page in pages() if any(block.language == "console" and not block.slow for block in page.blocks())]
 REAL = [page for page in RUNNABLE if any(block.lab for block in page.blocks())]

@@ -17,7 +17,7 @@ import time
 from collections.abc import Callable, Mapping
 from pathlib import Path
 
-from meshkit_chaos.environments.processes import stat_of
+from meshkit_chaos.environments.processes import read_process_stat
 
 MEMBER = """
 import os, sys, time
@@ -156,7 +156,7 @@ class Mesh:
         return int((self.folder / f"{member}.pid").read_text())
 
     def state(self, member: str) -> str:
-        stat = stat_of(self.pid(member))
+        stat = read_process_stat(self.pid(member))
         return "down" if stat is None or stat[0] in "ZXx" else "paused" if stat[0] in "Tt" else "up"
 
     @property

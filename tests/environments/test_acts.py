@@ -12,9 +12,9 @@ from virtual_runs import described, document, read_file, scenario_text
 
 from meshkit_chaos import conformance as kit
 from meshkit_chaos.clock import SystemClock, ulid
+from meshkit_chaos.environments.command_allowlist import build_allowlist, environment_commands
 from meshkit_chaos.environments.kinds.process.environment import ProcessEnvironment
-from meshkit_chaos.environments.permission import allowed, commands_of
-from meshkit_chaos.environments.processes import MarkedProcess, words_of
+from meshkit_chaos.environments.processes import MarkedProcess, read_argv
 from meshkit_chaos.environments.protocol import Environment
 from meshkit_chaos.errors import ChaosError
 from meshkit_chaos.faults import CATALOGUE, Aim, LeverCall, ParameterValue
@@ -60,7 +60,7 @@ def test_only_levers_that_are_pulled_need_permission() -> None:
         text = document(
             scenario_text(steps=f"[{step}]", objectives="[{recover: up, within: 5s}]", head=head), indicators=indicators
         )
-        return {use.where for use in commands_of(lab, pulled_by=read_file(text, lab).scenarios)}
+        return {use.where for use in environment_commands(lab, used_by=read_file(text, lab).scenarios)}
 
     assert asked("{fault: kill, target: {count: 1}, hold: 1s}") == set()
     idle = "{fault: lever, target: {count: 1}, with: {name: idle}, hold: 1s}"
@@ -74,9 +74,9 @@ def test_only_levers_that_are_pulled_need_permission() -> None:
 def planned(folder: Path, text: str) -> ProcessEnvironment:
     """With all of its own commands allowed."""
     description = described(text)
-    may_run = allowed(commands_of(description))
+    may_run = build_allowlist(environment_commands(description))
     marker = ulid(SystemClock())
-    return ProcessEnvironment.planned(folder, description, environment_id="acts", marker=marker, given={}, may_run=may_run)
+    return ProcessEnvironment.prepare(folder, description, environment_id="acts", marker=marker, overrides={}, may_run=may_run)
 
 
 @pytest.fixture
@@ -108,7 +108,7 @@ def aimed(**parameters: ParameterValue) -> Aim:
 def servers(environment: ProcessEnvironment, member: str = "node-1") -> list[MarkedProcess]:
     """The processes of a member that are its server, and not its keeper."""
     found = environment._processes.running()[member]
-    return [process for process in found if words_of(process.pid) == ("sleep", "300")]
+    return [process for process in found if read_argv(process.pid) == ("sleep", "300")]
 
 
 async def served(environment: ProcessEnvironment) -> None:
@@ -174,7 +174,7 @@ def test_what_no_keeper_starts_again_is_started_with_its_member(
     deployed: Callable[[str, Work], None], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """A revert leaves no half of a member behind."""
-    monkeypatch.setattr("meshkit_chaos.environments.acts.one_process._KEEPER_WITHIN", Duration.parse("100ms"))
+    monkeypatch.setattr("meshkit_chaos.environments.acts.child_process_signals._KEEPER_WITHIN", Duration.parse("100ms"))
     aim = aimed(arguments="sleep 300")
     fault = CATALOGUE["kill"].given(aim.parameters)
 

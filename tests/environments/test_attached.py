@@ -19,17 +19,17 @@ from attached_mesh import Mesh, wait_for
 from meshkit_chaos.cli import app
 from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.environments.kinds.attached.environment import AttachedEnvironment
-from meshkit_chaos.environments.opening import open_environment
+from meshkit_chaos.environments.loader import open_environment
 from meshkit_chaos.environments.registry import environment_folder
 from meshkit_chaos.errors import CannotRun, EnvironmentProblem
 from meshkit_chaos.execution.persistent_target import attach
 from meshkit_chaos.faults import Kill, MemberState, Pause, Resume, Start
 from meshkit_chaos.input_files import load_environment_alone
 from meshkit_chaos.journal import events as ev
-from meshkit_chaos.journal.reading import read_record
 from meshkit_chaos.journal.record import Record
+from meshkit_chaos.journal.record_reader import read_record
 from meshkit_chaos.judge.judge import judge
-from meshkit_chaos.run.noticing import noticing
+from meshkit_chaos.run.start_detection import detect_start
 from meshkit_chaos.slo import Duration
 from stopping import stop_command
 
@@ -120,7 +120,7 @@ def test_a_start_counts_from_when_the_member_runs(mesh: Mesh) -> None:
     async def start(environment: AttachedEnvironment) -> tuple[int | None, int]:
         await environment.pull(Kill("node-2"))
         warming.touch()
-        async with noticing(environment, SystemClock(), (Start("node-2"),)) as running:
+        async with detect_start(environment, SystemClock(), (Start("node-2"),)) as running:
             starting = asyncio.create_task(environment.pull(Start("node-2")))
             while environment.running_since("node-2") is None:  # noqa: ASYNC110  # it is another process that is waited for
                 await asyncio.sleep(0.02)

@@ -51,8 +51,8 @@ def spoken(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Callable[..., kit
     def case(reads: str = "always", more: str = "", kind: str = "", **parameters: ParameterValue) -> kit.Case:
         @asynccontextmanager
         async def opened() -> AsyncIterator[Environment]:
-            environment = ProcessEnvironment.planned(
-                folder, described(document(reads, more)), environment_id="spoken", marker=ulid(SystemClock()), given={}
+            environment = ProcessEnvironment.prepare(
+                folder, described(document(reads, more)), environment_id="spoken", marker=ulid(SystemClock()), overrides={}
             )
             try:
                 await environment.deploy()

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 from lab_disk import small_disk
 
-from meshkit_chaos.environments.kinds.process.clocks.file import ClockFile, ClockShift
+from meshkit_chaos.environments.kinds.process.clocks.offset_file import ClockFile, ClockShift
 from meshkit_chaos.faults import MovedClock
 
 SECOND = 10**9
@@ -15,14 +15,14 @@ SECOND = 10**9
 
 def test_what_was_gained_stays_until_nothing_is_asked_for() -> None:
     """A clock that ran fast for a while is ahead by what it gained; steps go with who asked for them."""
-    fast = ClockShift().then([MovedClock(gains=0.5)], 10 * SECOND)
+    fast = ClockShift().with_conditions([MovedClock(gains=0.5)], 10 * SECOND)
     assert fast.at(14 * SECOND) == 2 * SECOND
-    both = fast.then([MovedClock(gains=0.5), MovedClock(ahead=-60)], 14 * SECOND)
+    both = fast.with_conditions([MovedClock(gains=0.5), MovedClock(ahead=-60)], 14 * SECOND)
     assert both.at(16 * SECOND) == -57 * SECOND
-    assert both.then([MovedClock(gains=0.5), MovedClock(ahead=-60)], 15 * SECOND) is both
-    slower = both.then([MovedClock(ahead=-60)], 16 * SECOND)
+    assert both.with_conditions([MovedClock(gains=0.5), MovedClock(ahead=-60)], 15 * SECOND) is both
+    slower = both.with_conditions([MovedClock(ahead=-60)], 16 * SECOND)
     assert slower.at(99 * SECOND) == -57 * SECOND
-    assert slower.then([], 99 * SECOND) == ClockShift()
+    assert slower.with_conditions([], 99 * SECOND) == ClockShift()
 
 
 @pytest.mark.parametrize("fill", ["fill", "fill_with_files"])
@@ -31,12 +31,12 @@ def test_a_clock_is_set_right_on_a_full_disk(tmp_path: Path, fill: str) -> None:
     disk = small_disk(tmp_path / "disk")
     try:
         file = ClockFile(disk.seen / "notes")
-        file.make()
+        file.create()
         file.move(ClockShift(since=1, ahead=3600 * SECOND), now=SECOND)
         assert file.path.read_text(encoding="ascii").endswith("\n+3600000000000e-9\n")
         getattr(disk, fill)()
         for _ in range(2):
-            file.set_right()
+            file.reset()
             assert file.path.read_text(encoding="ascii") == "+0\n"
     finally:
         disk.close()

@@ -8,9 +8,9 @@ from dataclasses import dataclass, field
 
 import pytest
 
-from meshkit_chaos.environments.kinds.process.coming_up import StartSteps, come_up
+from meshkit_chaos.environments.kinds.process.startup_order import StartSteps, start_in_order
 from meshkit_chaos.environments.state import MemberSpec
-from meshkit_chaos.environments.virtual_time import VirtualTimeLoop, run_virtually
+from meshkit_chaos.environments.virtual_time import VirtualTimeLoop, run_in_virtual_time
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.slo import Duration
 
@@ -59,9 +59,12 @@ class Mesh:
     def come_up(self, *specs: MemberSpec) -> dict[str, int]:
         """Who was started when, in whole seconds."""
         steps = StartSteps(
-            start=self.start, until_ready=self.until_ready, until_done=self.until_done, ended=lambda name: name in self.dead
+            start=self.start,
+            until_ready=self.until_ready,
+            until_done=self.until_done,
+            has_exited=lambda name: name in self.dead,
         )
-        run_virtually(VirtualTimeLoop(), come_up(specs, steps, within=Duration.parse("30s")))
+        run_in_virtual_time(VirtualTimeLoop(), start_in_order(specs, steps, within=Duration.parse("30s")))
         return {name: round(at) for name, at in self.started}
 
 

@@ -9,10 +9,10 @@ from pathlib import Path
 import pytest
 from virtual_runs import described
 
-from meshkit_chaos.environments.kinds.process.conditions import Held
-from meshkit_chaos.environments.kinds.process.conditions.groups import GroupTree
-from meshkit_chaos.environments.kinds.process.conditions.memory import MemoryLimits
-from meshkit_chaos.environments.kinds.process.conditions.processor import CpuLimits
+from meshkit_chaos.environments.kinds.process.conditions import MemberContext
+from meshkit_chaos.environments.kinds.process.conditions.cgroups import CgroupTree
+from meshkit_chaos.environments.kinds.process.conditions.cpu_limit import CpuLimitHandler
+from meshkit_chaos.environments.kinds.process.conditions.memory_limit import MemoryLimitHandler
 from meshkit_chaos.environments.processes import MarkedProcess
 from meshkit_chaos.environments.state import MemberSpec
 from meshkit_chaos.errors import EnvironmentProblem
@@ -23,7 +23,7 @@ GROUP = f"meshkit-chaos-{MARKER}-node-1"
 MESH = "version: 1\nname: it\nkind: process\nmembers: {count: 1, name: 'node-${index}'}\ncommand: [sleep, '3']\n"
 
 
-def tree(tmp_path: Path, *, own: str, groups: tuple[str, ...] = (), enabled: str = "cpu io memory") -> GroupTree:
+def tree(tmp_path: Path, *, own: str, groups: tuple[str, ...] = (), enabled: str = "cpu io memory") -> CgroupTree:
     """Version 2, in plain files; ``own``: the group that the tool is in."""
     root = tmp_path / "cgroup"
     for folder in (root, *(root / name for name in groups)):
@@ -32,7 +32,7 @@ def tree(tmp_path: Path, *, own: str, groups: tuple[str, ...] = (), enabled: str
         (folder / "cgroup.subtree_control").write_text(enabled if folder == root else "", encoding="ascii")
         (folder / "cgroup.procs").touch()
     (tmp_path / "own").write_text(f"0::{own}\n", encoding="ascii")
-    return GroupTree(root, tmp_path / "own")
+    return CgroupTree(root, tmp_path / "own")
 
 
 class NoHands:
@@ -41,24 +41,26 @@ class NoHands:
     check = operate = connect = restart = None
 
 
-def member(tmp_path: Path) -> Held:
+def member(tmp_path: Path) -> MemberContext:
     """One with a process that nobody will look for."""
     spec = MemberSpec(name="node-1", argv=("sleep",), env={}, folder="", log="", values={})
     process = MarkedProcess(pid=4711, started=1, state="S", member="node-1")
     notes = tmp_path / "notes"
-    return Held(spec=spec, marker=MARKER, notes=notes, processes=(process,), description=described(MESH), hands=NoHands())
+    return MemberContext(
+        spec=spec, marker=MARKER, notes=notes, processes=(process,), description=described(MESH), access=NoHands()
+    )
 
 
 def test_the_second_version_limits_and_lets_go(tmp_path: Path) -> None:
     """The strictest limit is written, what was used is read, and undone the member is where it came from."""
     groups, one = tree(tmp_path, own="/"), member(tmp_path)
-    holder, folder = CpuLimits(groups), groups.root / GROUP
-    assert holder.lacking() == ""
+    holder, folder = CpuLimitHandler(groups), groups.root / GROUP
+    assert holder.unavailable_reason() == ""
     asyncio.run(holder.apply(one, [CpuLimit(share=0.5), CpuLimit(share=0.2)]))
     assert (folder / "cpu.max").read_text() == "20000 100000"
     assert (folder / "cgroup.procs").read_text() == "4711"
     (folder / "cpu.stat").write_text("usage_usec 500000\nnr_periods 9\nnr_throttled 7\n", encoding="ascii")
-    seen = asyncio.run(holder.look(one))
+    seen = asyncio.run(holder.measure(one))
     assert seen is not None
     assert (seen["times held back"], seen["processes outside"], seen["share at most"]) == (7, 0, 0.2)
     assert seen["share"] * seen["seconds"] == pytest.approx(0.5)
@@ -66,7 +68,7 @@ def test_the_second_version_limits_and_lets_go(tmp_path: Path) -> None:
         asyncio.run(holder.apply(one, []))
         assert (folder / "cpu.max").read_text() == "max 100000"
         assert (groups.root / "cgroup.procs").read_text() == "4711"
-        assert asyncio.run(holder.look(one)) is None
+        assert asyncio.run(holder.measure(one)) is None
 
 
 @pytest.mark.parametrize("version", [1, 2])
@@ -82,7 +84,7 @@ def test_memory_is_limited_beyond_what_is_there(tmp_path: Path, version: int) ->
     status = tmp_path / "proc" / "4711" / "status"
     status.parent.mkdir(parents=True)
     status.write_text("Name: node\nRssAnon:\t  10240 kB\n", encoding="ascii")
-    holder = MemoryLimits(groups, tmp_path / "proc")
+    holder = MemoryLimitHandler(groups, tmp_path / "proc")
     asyncio.run(holder.apply(one, [MemoryLimit(more=2**22), MemoryLimit(growth=0.5)]))
     assert (folder / file).read_text() == str(2**22)
     (folder / "memory.stat").write_text(f"{'rss' if version == 1 else 'anon'} {9 * 2**20}\n", encoding="ascii")
@@ -91,28 +93,28 @@ def test_memory_is_limited_beyond_what_is_there(tmp_path: Path, version: int) ->
     (folder / "memory.failcnt").write_text("3\n", encoding="ascii")
     (folder / "memory.oom_control").write_text("under_oom 0\noom_kill 1\n", encoding="ascii")
     (folder / "memory.events").write_text("low 0\nmax 3\noom_kill 1\n", encoding="ascii")
-    seen = asyncio.run(holder.look(one))
+    seen = asyncio.run(holder.measure(one))
     assert seen is not None
     assert (seen["times at the limit"], seen["processes killed"], seen["processes outside"]) == (3, 1, 0)
     asyncio.run(holder.apply(one, []))
     assert (folder / file).read_text() == ("-1" if version == 1 else "max")
-    assert asyncio.run(holder.look(one)) is None
+    assert asyncio.run(holder.measure(one)) is None
 
 
 def test_a_group_of_somebody_else_is_neither_divided_nor_left(tmp_path: Path, golden) -> None:
     """A service manager's group is its own, until it gives it away; then members get theirs beside the tool's."""
     groups = tree(tmp_path, own="/ci.service/runner", groups=("ci.service", "ci.service/runner"))
     with pytest.raises(EnvironmentProblem) as raised:
-        groups.place("cpu")
+        groups.locate("cpu")
     assert str(raised.value) == golden
     given = groups.root / "ci.service"
     try:
         os.setxattr(given, "user.delegate", b"1")
     except OSError:
         pytest.skip("this file system keeps no attributes of users")
-    assert (groups.place("cpu").parent, groups.place("cpu").home) == (given, given / "runner")
+    assert (groups.locate("cpu").parent, groups.locate("cpu").home) == (given, given / "runner")
     one = member(tmp_path)
-    asyncio.run(CpuLimits(groups).apply(one, [CpuLimit(share=0.2)]))
+    asyncio.run(CpuLimitHandler(groups).apply(one, [CpuLimit(share=0.2)]))
     assert (given / "cgroup.subtree_control").read_text() == "+cpu"
     assert (given / GROUP / "cpu.max").exists()
 
@@ -120,7 +122,7 @@ def test_a_group_of_somebody_else_is_neither_divided_nor_left(tmp_path: Path, go
 def test_the_root_is_used_only_as_it_is(tmp_path: Path, golden) -> None:
     """Controllers that nobody enabled there are not enabled for the whole machine."""
     groups = tree(tmp_path, own="/", enabled="pids")
-    assert CpuLimits(groups).lacking() == golden
+    assert CpuLimitHandler(groups).unavailable_reason() == golden
 
 
 def test_the_first_version_stays_within_the_own_group(tmp_path: Path) -> None:
@@ -131,7 +133,7 @@ def test_the_first_version_stays_within_the_own_group(tmp_path: Path) -> None:
     for name in ("cpu", "memory", "memory/engine/7"):
         (root / name / "cgroup.procs").touch()
     own.write_text("2:cpu,cpuacct:/\n4:memory:/engine/7\n0::/\n", encoding="ascii")
-    groups = GroupTree(root, own)
-    assert groups.place("cpu").parent == root / "cpu"
+    groups = CgroupTree(root, own)
+    assert groups.locate("cpu").parent == root / "cpu"
     with pytest.raises(EnvironmentProblem, match="/engine/7"):
-        groups.place("memory")
+        groups.locate("memory")

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from meshkit_chaos.environments.kinds.process.data_folder import make_data, remove_data
+from meshkit_chaos.environments.kinds.process.data_folder import create_data_folder, remove_data_folder
 from meshkit_chaos.errors import CannotRun
 
 KILLED_WHILE_REMOVING = """
@@ -62,7 +62,7 @@ def test_a_folder_whose_making_was_killed_is_removed(tmp_path: Path, marked: boo
     data.mkdir()
     if marked:
         (data / ".meshkit-chaos-marker").touch()
-    assert remove_data(data, "m") == ()
+    assert remove_data_folder(data, "m") == ()
     assert not data.exists()
 
 
@@ -74,26 +74,26 @@ def test_a_folder_of_another_is_left_as_it_is(tmp_path: Path, text: str | None, 
     (data / "precious").write_text("mine")
     if text is not None:
         (data / ".meshkit-chaos-marker").write_text(text)
-    (left,) = remove_data(data, "m")
+    (left,) = remove_data_folder(data, "m")
     assert left == golden
     assert (data / "precious").read_text() == "mine"
     with pytest.raises(CannotRun) as raised:
-        make_data(data, "m")
+        create_data_folder(data, "m")
     assert str(raised.value) == golden
 
 
 def test_links_are_removed_and_not_followed(tmp_path: Path) -> None:
     """A link in the folder goes, what it names stays; a link in the folder's place is nobody's folder."""
     data, other = tmp_path / "data", tmp_path / "other"
-    make_data(other, "m")
-    make_data(data, "m")
+    create_data_folder(other, "m")
+    create_data_folder(data, "m")
     (data / "link").symlink_to(other)
-    assert remove_data(data, "m") == ()
+    assert remove_data_folder(data, "m") == ()
     data.symlink_to(other)
-    assert remove_data(data, "m") != ()
+    assert remove_data_folder(data, "m") != ()
     assert [entry.name for entry in other.iterdir()] == [".meshkit-chaos-marker"]
 
 
 def test_a_folder_that_is_not_there_is_removed(tmp_path: Path) -> None:
     """Removing twice is as good as once."""
-    assert remove_data(tmp_path / "data", "m") == ()
+    assert remove_data_folder(tmp_path / "data", "m") == ()

@@ -14,7 +14,7 @@ from virtual_runs import described
 from meshkit_chaos.clock import SystemClock, ulid
 from meshkit_chaos.environments import processes
 from meshkit_chaos.environments.kinds.process.environment import ProcessEnvironment
-from meshkit_chaos.environments.logs import collect_logs
+from meshkit_chaos.environments.member_logs import collect_logs
 from meshkit_chaos.faults import Kill, Pause, Resume, Start, Stop
 from meshkit_chaos.journal.events import LogCollected
 
@@ -77,8 +77,8 @@ def test_members_find_what_they_need(
 ) -> None:
     """Members that end without their store come up, because it was ready before; it is signalled and seen as they are."""
     monkeypatch.setattr("tempfile.tempdir", str(tmp_path))
-    environment = ProcessEnvironment.planned(
-        tmp_path / "environment", described(MESH), environment_id="needy", marker=ulid(SystemClock()), given={}
+    environment = ProcessEnvironment.prepare(
+        tmp_path / "environment", described(MESH), environment_id="needy", marker=ulid(SystemClock()), overrides={}
     )
 
     async def whole() -> None:

@@ -11,11 +11,11 @@ from pathlib import Path
 import pytest
 from test_process_members import run  # noqa: F401  # a fixture
 
-from meshkit_chaos.environments.draining import drain
+from meshkit_chaos.environments.drain_request import drain
 from meshkit_chaos.environments.kinds.process.environment import ProcessEnvironment
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.faults import Start, Stop
-from meshkit_chaos.scenario.environment import Drain
+from meshkit_chaos.scenario.environment import DrainSettings
 from meshkit_chaos.slo import Check, CheckResult, Duration, HttpCheck
 
 Run = Callable[..., object]
@@ -96,7 +96,7 @@ def test_a_member_that_is_never_drained_is_told_with_what_it_says(golden) -> Non
         return CheckResult(check == checks[0], "state is 1")
 
     async def drained() -> None:
-        await drain("n1", Drain(check=checks[0], until=checks[1], within=Duration(10**7)), ask)
+        await drain("n1", DrainSettings(check=checks[0], until=checks[1], within=Duration(10**7)), ask)
 
     with pytest.raises(EnvironmentProblem) as raised:
         asyncio.run(drained())

@@ -14,21 +14,21 @@ from hypothesis import strategies as st
 from virtual_runs import described
 
 from meshkit_chaos.environments import state as env_state
-from meshkit_chaos.environments.kinds.process.resolving import free_ports, resolve_members
-from meshkit_chaos.environments.logs import collect_logs
-from meshkit_chaos.environments.registry import environment_folder, registered
-from meshkit_chaos.environments.resolving import merged_vars
+from meshkit_chaos.environments.kinds.process.member_specs import free_ports, resolve_members
+from meshkit_chaos.environments.member_logs import collect_logs
+from meshkit_chaos.environments.registry import environment_folder, list_environment_ids
 from meshkit_chaos.environments.state import (
     EnvironmentState,
     MemberSpec,
     Quarantine,
     lift_quarantine,
+    load_quarantine,
     load_state,
-    quarantine,
-    quarantined,
+    save_quarantine,
     save_state,
     take_lease,
 )
+from meshkit_chaos.environments.template_values import merged_vars
 from meshkit_chaos.environments.templates import render, render_check
 from meshkit_chaos.errors import EnvironmentBusy, EnvironmentProblem, UsageError
 from meshkit_chaos.journal.events import LogCollected, ProblemNoted
@@ -82,7 +82,7 @@ def test_every_text_of_a_check_is_filled() -> None:
 def test_members_are_resolved(tmp_path: Path) -> None:
     """Each member has its own ports, folder and number, and all know the same text about all."""
     members = resolve_members(
-        described(LAB), marker="M", given={"extra": "more"}, data=str(tmp_path), seen={"PATH": "/bin", "TOKEN": "s3cret"}
+        described(LAB), marker="M", overrides={"extra": "more"}, data=str(tmp_path), environ={"PATH": "/bin", "TOKEN": "s3cret"}
     )
     ports = [port for member in members for name, port in member.values.items() if name.startswith("member.port.")]
     assert len(set(ports)) == len(ports) == 6
@@ -110,7 +110,7 @@ clients:
   - {{name: load, command: [sleep, "{place}"]}}
   - {{name: store, command: [sleep, "${{member.host}}:${{member.port.sql}}"], ports: [sql]}}
 """
-    members = {one.name: one for one in resolve_members(described(text), marker="M", given={}, data=str(tmp_path))}
+    members = {one.name: one for one in resolve_members(described(text), marker="M", overrides={}, data=str(tmp_path))}
     there = members["store"].argv[1]
     assert there == f"{members['store'].values['member.host']}:{members['store'].values['member.port.sql']}"
     assert members["node-1"].argv[1:] == (there, f"node-1={there},node-2={there}")
@@ -224,15 +224,15 @@ def test_a_lease_is_held_by_one(tmp_path: Path, golden) -> None:
 def test_quarantine_is_kept_and_lifted(tmp_path: Path, golden) -> None:
     """A dirty environment says why until it is lifted; a quarantine that cannot be read is one all the same."""
     why = Quarantine(run="/out/run", differences=("node-1 is down",))
-    quarantine(tmp_path / "lab", why)
-    assert quarantined(tmp_path / "lab") == why
+    save_quarantine(tmp_path / "lab", why)
+    assert load_quarantine(tmp_path / "lab") == why
     (tmp_path / "lab" / env_state.QUARANTINE).write_bytes(b"{")
-    found = quarantined(tmp_path / "lab")
+    found = load_quarantine(tmp_path / "lab")
     assert found is not None
     assert found.differences[0] == golden
     lift_quarantine(tmp_path / "lab")
     lift_quarantine(tmp_path / "lab")
-    assert quarantined(tmp_path / "lab") is None
+    assert load_quarantine(tmp_path / "lab") is None
 
 
 @pytest.mark.parametrize("name", ["", "..", "a/b", "Lab", "-x", "x" * 65, "a b", "/etc", "a\0b"])
@@ -246,13 +246,13 @@ def test_an_id_is_never_a_path(name: str, golden) -> None:
 def test_the_registry_lists_what_is_known(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Environments are listed in order; files, strange names, and folders that were only locked are not."""
     monkeypatch.setenv("MESHKIT_CHAOS_STATE", str(tmp_path))
-    assert registered() == ()
+    assert list_environment_ids() == ()
     for name in ("lab-2", "lab-1", "Strange"):
         (tmp_path / "environments" / name).mkdir(parents=True)
         (tmp_path / "environments" / name / "environment.json").touch()
     os.close(take_lease(tmp_path / "environments" / "lab-0", holder="a test"))
     (tmp_path / "environments" / "file").touch()
-    assert registered() == ("lab-1", "lab-2")
+    assert list_environment_ids() == ("lab-1", "lab-2")
     assert environment_folder("lab-1") == tmp_path / "environments" / "lab-1"
 
 

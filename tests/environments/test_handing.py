@@ -9,7 +9,7 @@ import pytest
 from virtual_runs import ENVIRONMENT, described
 
 from meshkit_chaos.environments.kinds.simulated.environment import SimulatedEnvironment
-from meshkit_chaos.environments.virtual_time import VirtualClock, VirtualTimeLoop, run_virtually
+from meshkit_chaos.environments.virtual_time import VirtualClock, VirtualTimeLoop, run_in_virtual_time
 
 Said = tuple[int, dict[str, str], bytes]
 
@@ -37,7 +37,7 @@ def test_the_short_way_brings_what_http_brings(path: str) -> None:
         await environment.close()
         return said
 
-    assert len(run_virtually(loop, ask())) == 1
+    assert len(run_in_virtual_time(loop, ask())) == 1
 
 
 def test_a_member_that_is_down_refuses_either_way() -> None:
@@ -54,4 +54,4 @@ def test_a_member_that_is_down_refuses_either_way() -> None:
                 raise AssertionError("nobody answers")
         await environment.close()
 
-    run_virtually(loop, ask())
+    run_in_virtual_time(loop, ask())

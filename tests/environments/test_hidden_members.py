@@ -71,8 +71,8 @@ def as_an_ordinary_user() -> Iterator[None]:
 
 
 def planned(tmp_path: Path) -> ProcessEnvironment:
-    return ProcessEnvironment.planned(
-        tmp_path / "environment", described(MESH), environment_id="hidden", marker=ulid(SystemClock()), given={}
+    return ProcessEnvironment.prepare(
+        tmp_path / "environment", described(MESH), environment_id="hidden", marker=ulid(SystemClock()), overrides={}
     )
 
 
@@ -130,7 +130,7 @@ def test_no_lever_succeeds_on_what_may_not_be_looked_into(hidden: Callable[[Work
         with pytest.raises(EnvironmentProblem, match="node-2 is running"):
             await environment.pull(call)
         assert pid_of(environment, "node-2") == before
-        assert processes.stat_of(before) is not None
+        assert processes.read_process_stat(before) is not None
 
     hidden(work)
 
@@ -139,13 +139,13 @@ def test_another_process_finds_it_too(hidden: Callable[[Work], None]) -> None:
     """Watchdog and `recover` have no children: they know it by its arguments, do not take it for down, and end it."""
 
     async def work(environment: ProcessEnvironment) -> None:
-        other = ProcessEnvironment.of(environment.state)
+        other = ProcessEnvironment.from_state(environment.state)
         with pytest.raises(EnvironmentProblem, match="node-2 is running"):
             await other.observe()
         pid = pid_of(environment, "node-2")
         assert await other.teardown() == ()
         await other.close()
-        stat = processes.stat_of(pid)
+        stat = processes.read_process_stat(pid)
         assert stat is None or stat[0] == "Z"
 
     hidden(work)
@@ -155,8 +155,8 @@ def test_a_mesh_that_forbids_it_from_the_start_is_not_deployed(tmp_path: Path, m
     """What could neither be observed nor found again is refused before there is any fault, and ended."""
     monkeypatch.setattr("tempfile.tempdir", str(tmp_path))
     text = MESH.replace("${member.dir}/../forbid-${member.name}", "/")
-    environment = ProcessEnvironment.planned(
-        tmp_path / "environment", described(text), environment_id="hidden", marker=ulid(SystemClock()), given={}
+    environment = ProcessEnvironment.prepare(
+        tmp_path / "environment", described(text), environment_id="hidden", marker=ulid(SystemClock()), overrides={}
     )
 
     async def whole() -> None:

@@ -12,9 +12,9 @@ from typing import Any
 import httpx2
 import pytest
 
-from meshkit_chaos.environments.membership import Roster
+from meshkit_chaos.environments.membership import MembershipClient
 from meshkit_chaos.environments.secrets import Secrets
-from meshkit_chaos.environments.virtual_time import VirtualTimeLoop, run_virtually
+from meshkit_chaos.environments.virtual_time import VirtualTimeLoop, run_in_virtual_time
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.scenario.environment import MembershipCall, MembershipDescription, MembershipList
 from meshkit_chaos.slo import Duration
@@ -58,14 +58,14 @@ class Book(httpx2.AsyncBaseTransport):
         return httpx2.Response(200, text="{}")
 
 
-def roster(book: Book, *up: str) -> Roster:
+def roster(book: Book, *up: str) -> MembershipClient:
     values = {name: {"member.name": name} for name in NAMES}
     client = httpx2.AsyncClient(transport=book, trust_env=False)
-    return Roster(HOW, values=values, up=lambda: up, secrets=Secrets({}, folder=Path()), client=client)
+    return MembershipClient(HOW, values=values, up=lambda: up, secrets=Secrets({}, folder=Path()), client=client)
 
 
 def virtually(work: Coroutine[Any, Any, Any]) -> Any:
-    return run_virtually(VirtualTimeLoop(), work)
+    return run_in_virtual_time(VirtualTimeLoop(), work)
 
 
 def test_the_one_that_is_named_leaves_and_no_other() -> None:
@@ -77,7 +77,7 @@ def test_the_one_that_is_named_leaves_and_no_other() -> None:
 
 
 @pytest.mark.parametrize("change", [lambda of: of.add("node-1"), lambda of: of.remove("node-3")], ids=["add", "remove"])
-def test_what_is_so_already_is_not_asked_for(change: Callable[[Roster], Coroutine[Any, Any, None]]) -> None:
+def test_what_is_so_already_is_not_asked_for(change: Callable[[MembershipClient], Coroutine[Any, Any, None]]) -> None:
     """A join of one that is in, and a leave of one that is out, change nothing."""
     book = Book()
     virtually(change(roster(book, "node-2")))
@@ -118,7 +118,7 @@ def test_nobody_up_is_unknown_and_no_change_comes_of_it(golden) -> None:
         virtually(roster(Book()).remove("node-1"))
     assert str(raised.value) == golden
     with pytest.raises(EnvironmentProblem) as raised:
-        virtually(roster(Book()).has("node-1"))
+        virtually(roster(Book()).is_listed("node-1"))
     assert str(raised.value) == golden
 
 

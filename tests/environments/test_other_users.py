@@ -17,10 +17,10 @@ from virtual_runs import described
 
 from meshkit_chaos.clock import SystemClock, ulid
 from meshkit_chaos.environments import processes
-from meshkit_chaos.environments.kinds.process.conditions import lacking
+from meshkit_chaos.environments.kinds.process.conditions import condition_unavailable_reason
 from meshkit_chaos.environments.kinds.process.environment import ProcessEnvironment
-from meshkit_chaos.environments.kinds.process.own_disk import lacking_for_disks
-from meshkit_chaos.environments.kinds.process.users import lacking_to_switch, other_account
+from meshkit_chaos.environments.kinds.process.member_disk import disks_unavailable_reason
+from meshkit_chaos.environments.kinds.process.users import account_to_switch_to, user_switch_unavailable_reason
 from meshkit_chaos.errors import CannotRun, EnvironmentProblem
 from meshkit_chaos.faults import Impose, Kill, MovedClock, Pause, Resume, Start, Stop
 from meshkit_chaos.slo import Duration
@@ -42,13 +42,13 @@ dependencies: [{name: store, command: [sh, -c, "echo 1 > data; exec sleep 300"]}
 clients: [{name: load, command: [sleep, "300"]}]
 """.replace("USER", USER)
 SLEEP = hashlib.sha256(Path(str(shutil.which("sleep"))).read_bytes()).hexdigest()
-as_root = pytest.mark.skipif(bool(lacking_to_switch()), reason=f"needs root: {lacking_to_switch()}")
+as_root = pytest.mark.skipif(bool(user_switch_unavailable_reason()), reason=f"needs root: {user_switch_unavailable_reason()}")
 
 
 def deployed(tmp_path: Path, work: Callable[[ProcessEnvironment], Awaitable[T]], text: str = SERVERS) -> T:
     """Deploy, do something, and take down, whatever happens; nothing is left."""
-    environment = ProcessEnvironment.planned(
-        tmp_path / "environment", described(text), environment_id="servers", marker=ulid(SystemClock()), given={}
+    environment = ProcessEnvironment.prepare(
+        tmp_path / "environment", described(text), environment_id="servers", marker=ulid(SystemClock()), overrides={}
     )
 
     async def whole() -> T:
@@ -67,7 +67,7 @@ def deployed(tmp_path: Path, work: Callable[[ProcessEnvironment], Awaitable[T]],
 
 
 @as_root
-@pytest.mark.skipif(bool(lacking_for_disks()), reason="needs disks of their own")
+@pytest.mark.skipif(bool(disks_unavailable_reason()), reason="needs disks of their own")
 def test_a_disk_of_its_own_is_the_users(tmp_path: Path) -> None:
     """The way there is open to the user, and the log beside it is kept."""
 
@@ -93,7 +93,7 @@ def test_who_runs_as_another_user_is_at_home_there(tmp_path: Path) -> None:
         users = {name: owner_of(environment, name) for name in ("node-1", "node-2", "store", "load")}
         assert users == {"node-1": USER, "node-2": "root", "store": USER, "load": USER}
         folder = Path(environment.data_folder) / "node-1"
-        account = other_account(USER)
+        account = account_to_switch_to(USER)
         assert account is not None
         for _ in range(1000):
             if (folder / "data").exists():
@@ -208,7 +208,7 @@ def test_a_folder_that_the_user_may_not_enter_is_refused(tmp_path: Path, monkeyp
 
 
 @as_root
-@pytest.mark.skipif(bool(lacking("move-clock")), reason="libfaketime is not installed")
+@pytest.mark.skipif(bool(condition_unavailable_reason("move-clock")), reason="libfaketime is not installed")
 def test_who_runs_as_another_user_has_a_clock_of_its_own_too(tmp_path: Path) -> None:
     """Its processes can read how far it is off, and nothing of what they share is left."""
     telling = 'command: [sh, -c, "while date +%s > next; do mv next told; sleep 0.02; done"]'

@@ -15,13 +15,13 @@ import pytest
 from virtual_runs import described
 
 from meshkit_chaos.clock import SystemClock, ulid
-from meshkit_chaos.environments.kinds.process.conditions import lacking
+from meshkit_chaos.environments.kinds.process.conditions import condition_unavailable_reason
 from meshkit_chaos.environments.kinds.process.environment import ProcessEnvironment
 from meshkit_chaos.faults import CATALOGUE, Aim, Impose, Kill, LeverCall, Lift, MovedClock, Start
-from meshkit_chaos.run.undoing import differences
+from meshkit_chaos.run.undo_and_verification import diff_fingerprints
 from meshkit_chaos.slo import Duration
 
-pytestmark = pytest.mark.skipif(bool(lacking("move-clock")), reason="libfaketime is not installed")
+pytestmark = pytest.mark.skipif(bool(condition_unavailable_reason("move-clock")), reason="libfaketime is not installed")
 
 TELLING = """\
 import os, select, time
@@ -66,8 +66,8 @@ def run(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Callable[[Work], Non
     monkeypatch.setattr("tempfile.tempdir", str(tmp_path))
 
     def execute(work: Work, text: str = MEMBERS) -> None:
-        environment = ProcessEnvironment.planned(
-            tmp_path / "environment", described(text), environment_id="clocks", marker=ulid(SystemClock()), given={}
+        environment = ProcessEnvironment.prepare(
+            tmp_path / "environment", described(text), environment_id="clocks", marker=ulid(SystemClock()), overrides={}
         )
 
         async def whole() -> None:
@@ -121,7 +121,7 @@ def test_a_running_process_has_the_time_that_was_asked_for(run: Callable[[Work],
         await environment.pull(lifted())
         assert ahead(environment, "node-1") == (near(0), near(0))
         after = await environment.observe()
-        assert differences(before, after) == ()
+        assert diff_fingerprints(before, after) == ()
         assert after["node-1"].identity == before["node-1"].identity
 
     run(work)
@@ -241,6 +241,6 @@ def test_each_fault_is_seen_to_bite_at_its_ends(run: Callable[[Work], None], kin
         assert fault.effect(aim, "node-1", before, await environment.observe()) is None
         for call in fault.revert(aim):
             await environment.pull(call)
-        assert differences(before, await environment.observe()) == ()
+        assert diff_fingerprints(before, await environment.observe()) == ()
 
     run(work)

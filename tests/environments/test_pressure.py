@@ -17,9 +17,9 @@ from hypothesis import strategies as st
 from virtual_runs import described
 
 from meshkit_chaos.clock import SystemClock, ulid
-from meshkit_chaos.environments.kinds.process.conditions import lacking
-from meshkit_chaos.environments.kinds.process.conditions.descriptors import limit_for, room_below
-from meshkit_chaos.environments.kinds.process.conditions.full_disk import take_all_but
+from meshkit_chaos.environments.kinds.process.conditions import condition_unavailable_reason
+from meshkit_chaos.environments.kinds.process.conditions.descriptor_limit import count_free_descriptors, limit_with_headroom
+from meshkit_chaos.environments.kinds.process.conditions.full_disk import allocate_all_but
 from meshkit_chaos.environments.kinds.process.environment import ProcessEnvironment
 from meshkit_chaos.environments.processes import find_marked
 from meshkit_chaos.faults import CATALOGUE, Aim, ConditionName, Kill, ParameterValue, Start
@@ -54,10 +54,10 @@ def run(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Callable[[str, Condi
     monkeypatch.setattr("tempfile.tempdir", str(tmp_path))
 
     def execute(text: str, needs: ConditionName, work: Work) -> None:
-        if reason := lacking(needs):
+        if reason := condition_unavailable_reason(needs):
             pytest.skip(reason)
-        environment = ProcessEnvironment.planned(
-            tmp_path / "environment", described(text), environment_id="pressed", marker=ulid(SystemClock()), given={}
+        environment = ProcessEnvironment.prepare(
+            tmp_path / "environment", described(text), environment_id="pressed", marker=ulid(SystemClock()), overrides={}
         )
 
         async def whole() -> None:
@@ -162,7 +162,7 @@ def test_a_disk_that_refuses_large_pieces_is_filled_with_small_ones(room: int, l
             raise OSError(errno.ENOSPC, "No space left on device")
         sizes.append(sizes[-1] - size)
 
-    take_all_but(left, room=lambda: sizes[-1], take=take)
+    allocate_all_but(left, free_bytes=lambda: sizes[-1], take=take)
     assert sizes[-1] < left + 4096
     assert sizes[-1] >= min(room, left), "no more than asked for"
 
@@ -307,9 +307,9 @@ def test_a_member_opens_as_many_files_as_it_is_left(run: Callable[[str, Conditio
 @given(st.frozensets(st.integers(0, 60)), st.integers(0, 40))
 def test_a_limit_leaves_room_for_exactly_so_many_more(is_open: frozenset[int], more: int) -> None:
     """Numbers that are free between others count, and one more would be one too many."""
-    limit = limit_for(more, is_open)
-    assert room_below(limit, is_open) == more
-    assert room_below(limit + 1, is_open) == more + 1
+    limit = limit_with_headroom(more, is_open)
+    assert count_free_descriptors(limit, is_open) == more
+    assert count_free_descriptors(limit + 1, is_open) == more + 1
 
 
 KEEPER = """import os, resource, subprocess, sys, time

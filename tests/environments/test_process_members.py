@@ -19,7 +19,7 @@ from virtual_runs import described
 from meshkit_chaos.clock import SystemClock, ulid
 from meshkit_chaos.environments import processes
 from meshkit_chaos.environments.kinds.process.environment import ProcessEnvironment
-from meshkit_chaos.environments.kinds.process.resolving import find_binary
+from meshkit_chaos.environments.kinds.process.member_specs import find_binary
 from meshkit_chaos.errors import CannotRun, EnvironmentProblem
 from meshkit_chaos.faults import Kill, Pause, Resume, Start, Stop
 
@@ -34,8 +34,8 @@ command: [sleep, "300"]
 
 
 def planned(tmp_path: Path, text: str = SLEEPERS) -> ProcessEnvironment:
-    return ProcessEnvironment.planned(
-        tmp_path / "environment", described(text), environment_id="sleepers", marker=ulid(SystemClock()), given={}
+    return ProcessEnvironment.prepare(
+        tmp_path / "environment", described(text), environment_id="sleepers", marker=ulid(SystemClock()), overrides={}
     )
 
 
@@ -150,10 +150,10 @@ def test_another_process_finds_the_members(run: Run, tmp_path: Path) -> None:
 def test_a_reused_pid_is_never_hit() -> None:
     """A process that has the pid of one that was meant, but another start time, gets no signal."""
     with subprocess.Popen(["sleep", "60"]) as bystander:
-        stat = processes.stat_of(bystander.pid)
+        stat = processes.read_process_stat(bystander.pid)
         assert stat is not None
         meant = processes.MarkedProcess(pid=bystander.pid, started=stat[1] - 1, state="S", member="node-1")
-        assert processes.send(meant, signal.SIGKILL) is False
+        assert processes.signal_process(meant, signal.SIGKILL) is False
         assert bystander.poll() is None
         bystander.kill()
 
@@ -163,7 +163,7 @@ def test_a_pid_that_is_gone_is_no_error() -> None:
     with subprocess.Popen(["true"]) as ended:
         ended.wait()
     gone = processes.MarkedProcess(pid=ended.pid, started=1, state="S", member="node-1")
-    assert processes.send(gone, signal.SIGKILL) is False
+    assert processes.signal_process(gone, signal.SIGKILL) is False
 
 
 def test_another_marker_is_another_environment() -> None:
@@ -188,11 +188,11 @@ def test_another_marker_is_another_environment() -> None:
 
 def test_strange_command_names_are_read() -> None:
     """A process whose name holds brackets and blanks has its own state and start time."""
-    stat = processes.stat_of(os.getpid())
+    stat = processes.read_process_stat(os.getpid())
     assert stat is not None
     assert stat[0] in "RS"
     assert stat[1] > 0
-    assert processes.stat_of(2**22 + 1) is None
+    assert processes.read_process_stat(2**22 + 1) is None
 
 
 def test_a_server_is_found_by_who_has_no_folder_of_servers_on_the_path(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -348,7 +348,7 @@ def test_whoever_comes_later_finds_it_too(run: Callable[..., object]) -> None:
         assert (found.pid, found.member) == (pid, "node-1")
         assert processes.find_marked(ulid(SystemClock())) == ()
         assert processes.kill_all(environment.marker, within_s=2) == ()
-        assert processes.stat_of(pid) is None or processes.stat_of(pid)[0] == "Z"  # type: ignore[index]  # narrowed beside
+        assert processes.read_process_stat(pid) is None or processes.read_process_stat(pid)[0] == "Z"  # type: ignore[index]  # narrowed beside
 
     run(work, titled())
 

@@ -17,16 +17,16 @@ from virtual_runs import described
 
 from meshkit_chaos.clock import SystemClock, ulid
 from meshkit_chaos.environments.checks import run_check
-from meshkit_chaos.environments.kinds.process.conditions import lacking
+from meshkit_chaos.environments.command_allowlist import build_allowlist, environment_commands
+from meshkit_chaos.environments.kinds.process.conditions import condition_unavailable_reason
 from meshkit_chaos.environments.kinds.process.driver import ProcessDriver
 from meshkit_chaos.environments.kinds.process.environment import ProcessEnvironment
-from meshkit_chaos.environments.kinds.process.spawning import marks
-from meshkit_chaos.environments.permission import allowed, commands_of
+from meshkit_chaos.environments.kinds.process.member_launcher import marker_variables
 from meshkit_chaos.environments.processes import kill_all
 from meshkit_chaos.faults import CATALOGUE, CONDITION_NAMES, Aim, Kill, ParameterValue, Pause, Start
-from meshkit_chaos.faults.proof import InjectionProof
-from meshkit_chaos.network.clients import member_client
-from meshkit_chaos.run.undoing import differences
+from meshkit_chaos.faults.effect_evidence import InjectionProof
+from meshkit_chaos.network.http_clients import member_client
+from meshkit_chaos.run.undo_and_verification import diff_fingerprints
 from meshkit_chaos.slo import Duration, HttpCheck, TcpCheck
 
 PYTHON = [sys.executable, "-IS", "-c"]
@@ -55,9 +55,9 @@ async def until_ready(environment: ProcessEnvironment) -> None:
 async def deployed(tmp_path: Path, command: list[str], more: str = "") -> AsyncIterator[ProcessEnvironment]:
     text = f"version: 1\nname: one\nkind: process\nmembers: [m]\nenv: {{READY: ready}}\ncommand: {json.dumps(command)}\n{more}"
     description = described(text)
-    may_run = allowed(commands_of(description))
-    environment = ProcessEnvironment.planned(
-        tmp_path / "environment", description, environment_id="one", marker=ulid(SystemClock()), given={}, may_run=may_run
+    may_run = build_allowlist(environment_commands(description))
+    environment = ProcessEnvironment.prepare(
+        tmp_path / "environment", description, environment_id="one", marker=ulid(SystemClock()), overrides={}, may_run=may_run
     )
     try:
         await environment.deploy()
@@ -103,7 +103,7 @@ def test_a_fault_is_proved_only_if_the_member_met_it(tmp_path: Path, name: str) 
     """The fault is in force on all these members, and only some of them notice."""
     kind, parameters, command, more, met = MEMBERS[name]
     fault = CATALOGUE[kind]
-    for reason in filter(None, (lacking(lever) for lever in CONDITION_NAMES if lever in fault.pulls)):
+    for reason in filter(None, (condition_unavailable_reason(lever) for lever in CONDITION_NAMES if lever in fault.pulls)):
         pytest.skip(reason)
     aim = Aim(node="it", targets=("m",), members=("m",), parameters=fault.completed(parameters))
 
@@ -142,7 +142,7 @@ def test_a_restart_keeps_the_fingerprint_whatever_the_process_shows(tmp_path: Pa
             for call in (Kill("m"), Start("m")):
                 await environment.pull(call)
             await until_ready(environment)
-            assert differences(before, await environment.observe()) == ()
+            assert diff_fingerprints(before, await environment.observe()) == ()
 
     asyncio.run(work())
 
@@ -156,11 +156,11 @@ def test_a_process_that_others_started_in_its_place_is_a_difference(tmp_path: Pa
             before = await environment.observe()
             await environment.pull(Kill("m"))
             words = [shutil.which(program) or program, *(["301"] if program == "sleep" else ["-f", os.devnull])]
-            with subprocess.Popen(words, env=marks(environment.marker, "m"), start_new_session=True) as other:  # noqa: ASYNC220  # no waiting
+            with subprocess.Popen(words, env=marker_variables(environment.marker, "m"), start_new_session=True) as other:  # noqa: ASYNC220  # no waiting
                 await asyncio.sleep(0.1)
                 after = await environment.observe()
                 other.kill()
-            assert len(differences(before, after)) == changes
+            assert len(diff_fingerprints(before, after)) == changes
 
     asyncio.run(work())
 
@@ -209,7 +209,7 @@ def test_shared_memory_is_removed_however_the_member_ended(tmp_path, ended_by):
                 await environment.observe()
                 kill_all(environment.marker, within_s=5)
             else:
-                ProcessDriver().halt(environment.marker, data=environment.data_folder)
+                ProcessDriver().kill_members(environment.marker, data=environment.data_folder)
             assert file.exists()
 
     asyncio.run(work())

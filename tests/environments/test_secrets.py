@@ -14,14 +14,14 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from meshkit_chaos.environments.leaks import find_leaks, hiding
-from meshkit_chaos.environments.secrets import SHORTEST, Redactor, Secrets, anchored, read_secret
+from meshkit_chaos.environments.secret_leaks import build_event_redactor, find_leaks
+from meshkit_chaos.environments.secrets import MIN_SECRET_LENGTH, Redactor, Secrets, read_secret, with_absolute_paths
 from meshkit_chaos.errors import CannotRun, EnvironmentProblem
 from meshkit_chaos.journal import events as ev
 from meshkit_chaos.scenario.environment import EnvironmentDescription, MemberDescription, SecretSource
 from thoroughness import examples
 
-VALUES = st.text(st.characters(codec="utf-8", exclude_characters="\0"), min_size=SHORTEST, max_size=40).filter(
+VALUES = st.text(st.characters(codec="utf-8", exclude_characters="\0"), min_size=MIN_SECRET_LENGTH, max_size=40).filter(
     lambda value: len(set(value)) > 3
 )
 WRITERS: list[Callable[[str], str]] = [
@@ -49,7 +49,7 @@ def test_a_value_is_found_and_hidden_however_it_is_written(
     redactor = Redactor({"TOKEN": value})
     text = before + writer(value) + after
     data = text.encode(errors="surrogatepass")
-    assert redactor.found_in(data) == ("TOKEN",)
+    assert redactor.find_secrets(data) == ("TOKEN",)
     hidden = redactor.data(data)
     assert b"[secret TOKEN]" in hidden
     assert redactor.text(text).encode(errors="surrogatepass") == hidden
@@ -118,7 +118,7 @@ def test_one_that_is_missing_fails_only_where_it_is_needed(tmp_path: Path) -> No
     with pytest.raises(EnvironmentProblem, match="secret A: "):
         secrets.reveal("${secret.A}")
     with pytest.raises(CannotRun, match="secret A: "):
-        secrets.refuse_missing()
+        secrets.require_all()
 
 
 def test_a_state_names_files_by_their_full_path(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -133,14 +133,14 @@ def test_a_state_names_files_by_their_full_path(tmp_path: Path, monkeypatch: pyt
         members=(MemberDescription(name="a", command=("x",)),),
         secrets={"A": SecretSource(file="token"), "B": SecretSource(env="B")},
     )
-    there = anchored(described)
+    there = with_absolute_paths(described)
     assert there.secrets == {"A": SecretSource(file=str(tmp_path / "docs" / "token")), "B": SecretSource(env="B")}
     assert there.path == str(tmp_path / "docs" / "mesh.yaml")
 
 
 def test_an_event_loses_a_secret_on_its_way_into_the_journal() -> None:
     """Texts of an event are redacted wherever they stand; what it is stays."""
-    hide = hiding(Redactor({"TOKEN": "problem.noted"}))
+    hide = build_event_redactor(Redactor({"TOKEN": "problem.noted"}))
     event = ev.ProblemNoted(where="engine", message="it said problem.noted")
     assert hide(event) == ev.ProblemNoted(where="engine", message="it said [secret TOKEN]")
     untouched = ev.ProblemNoted(where="engine", message="fine")

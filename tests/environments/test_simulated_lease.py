@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 from virtual_runs import ENVIRONMENT, described
 
 from meshkit_chaos.environments.kinds.simulated.environment import SimulatedEnvironment
-from meshkit_chaos.environments.virtual_time import VirtualClock, VirtualTimeLoop, run_virtually
+from meshkit_chaos.environments.virtual_time import VirtualClock, VirtualTimeLoop, run_in_virtual_time
 from meshkit_chaos.faults import Kill, LeverCall, Pause, Resume, Start, Stop
 from thoroughness import examples
 
@@ -29,7 +29,7 @@ def missed(moment: float, *changes: tuple[Callable[[str], LeverCall], float], te
 
     async def led() -> None:
         mesh.advance(clock.monotonic_ns())
-        while not mesh.serves:
+        while not mesh.accepts_writes:
             await asyncio.sleep(TICK_S)
             mesh.advance(clock.monotonic_ns())
 
@@ -47,7 +47,7 @@ def missed(moment: float, *changes: tuple[Callable[[str], LeverCall], float], te
         await environment.close()
         return found - lost
 
-    return run_virtually(loop, work())
+    return run_in_virtual_time(loop, work())
 
 
 @settings(max_examples=examples(40), deadline=None)
@@ -103,7 +103,7 @@ def without_store(moment: float, away: float, loss: Callable[[str], LeverCall]) 
     async def work() -> float:
         await environment.deploy()
         mesh.advance(clock.monotonic_ns())
-        assert mesh.serves
+        assert mesh.accepts_writes
         await asyncio.sleep(moment)
         await environment.pull(loss("store"))
         back = loop.time() + away
@@ -112,10 +112,10 @@ def without_store(moment: float, away: float, loss: Callable[[str], LeverCall]) 
             if loop.time() >= back:
                 await environment.pull(Start("store") if loss is Kill else Resume("store"))
             mesh.advance(clock.monotonic_ns())
-            missing += 0 if mesh.serves else TICK_S
+            missing += 0 if mesh.accepts_writes else TICK_S
             await asyncio.sleep(TICK_S)
-        assert mesh.serves
+        assert mesh.accepts_writes
         await environment.close()
         return missing
 
-    return run_virtually(loop, work())
+    return run_in_virtual_time(loop, work())

@@ -12,7 +12,7 @@ from msgspec import structs
 from virtual_runs import ENVIRONMENT, described
 
 from meshkit_chaos.environments.kinds.simulated.environment import SimulatedEnvironment
-from meshkit_chaos.environments.virtual_time import VirtualClock, VirtualTimeLoop, run_virtually
+from meshkit_chaos.environments.virtual_time import VirtualClock, VirtualTimeLoop, run_in_virtual_time
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.faults import Kill, LeverCall, LinkPolicy, PacketCounts, Pause, Resume, Shape, Start, Unshape
 from meshkit_chaos.slo import Duration, Ratio
@@ -64,7 +64,7 @@ def test_at_most_one_member_holds_the_role(changes: list[tuple[LeverCall, float]
     """Whatever is done to the members, never do two of them hold the leader's role, and a dead one never does."""
     loop, environment = mesh()
     seen: list[tuple[float, frozenset[str]]] = []
-    run_virtually(loop, _follow(environment, changes, seen))
+    run_in_virtual_time(loop, _follow(environment, changes, seen))
     assert all(len(holders) <= 1 for _, holders in seen)
     state = environment.mesh
     if seen and seen[-1][1]:
@@ -78,8 +78,8 @@ def test_a_majority_has_a_leader_after_the_election_time(changes: list[LeverCall
     """Left alone for long enough, a mesh with a majority has an able leader, and one without a majority has none."""
     loop, environment = mesh()
     seen: list[tuple[float, frozenset[str]]] = []
-    run_virtually(loop, _follow(environment, [*((call, 0.0) for call in changes), (Kill("node-5"), 6.0)], seen))
-    able = {name for name, member in environment.mesh.members.items() if member.able}
+    run_in_virtual_time(loop, _follow(environment, [*((call, 0.0) for call in changes), (Kill("node-5"), 6.0)], seen))
+    able = {name for name, member in environment.mesh.members.items() if member.available}
     holders = seen[-1][1]
     assert bool(holders) is (2 * len(able) > len(MEMBERS))
     assert holders <= able
@@ -102,7 +102,7 @@ def test_levers_are_idempotent(call: LeverCall, before: list[LeverCall]) -> None
         return once, twice
 
     loop, environment = mesh()
-    once, twice = run_virtually(loop, work(environment))
+    once, twice = run_in_virtual_time(loop, work(environment))
     assert {name: structs.replace(state, counts={}) for name, state in once.items()} == {
         name: structs.replace(state, counts={}) for name, state in twice.items()
     }
@@ -134,7 +134,7 @@ def test_a_leader_cut_off_from_the_majority_is_a_lost_leader(outwards: bool) -> 
         await environment.close()
         return first, second
 
-    first, second = run_virtually(loop, work())
+    first, second = run_in_virtual_time(loop, work())
     assert first != second
 
 
@@ -154,7 +154,7 @@ def test_a_cut_that_leaves_the_leader_its_majority_changes_nothing() -> None:
         await environment.close()
         return first, second
 
-    first, second = run_virtually(loop, work())
+    first, second = run_in_virtual_time(loop, work())
     assert first == second
 
 
@@ -177,7 +177,7 @@ def test_layers_add_up_are_counted_and_end_by_themselves() -> None:
         await environment.close()
         return seen
 
-    both, one, none = run_virtually(loop, work())
+    both, one, none = run_in_virtual_time(loop, work())
     assert (both.layers, one.layers, none.layers) == (("b", "split"), ("split",), ())
     assert both.counts["split"].dropped == both.counts["split"].seen == 100
     assert both.counts["b"] == PacketCounts(seen=200, dropped=50, delayed=150, duplicated=0, reordered=0, corrupted=0)
@@ -195,7 +195,7 @@ def test_an_unknown_member_or_role_is_an_error() -> None:
             await environment.holders("follower")
         await environment.close()
 
-    run_virtually(loop, work())
+    run_in_virtual_time(loop, work())
 
 
 def test_a_restarted_member_is_another_one() -> None:
@@ -211,7 +211,7 @@ def test_a_restarted_member_is_another_one() -> None:
         await environment.close()
         return first, second
 
-    first, second = run_virtually(loop, work())
+    first, second = run_in_virtual_time(loop, work())
     assert first != second
 
 
@@ -223,7 +223,7 @@ def test_virtual_time_says_when_nothing_can_ever_happen() -> None:
         await asyncio.Event().wait()
 
     with pytest.raises(RuntimeError, match="never happen"):
-        run_virtually(loop, forever())
+        run_in_virtual_time(loop, forever())
 
 
 def test_virtual_time_passes_only_by_waiting() -> None:
@@ -236,5 +236,5 @@ def test_virtual_time_passes_only_by_waiting() -> None:
         await asyncio.sleep(3600)
         return clock.monotonic_ns() - before
 
-    assert run_virtually(loop, hour()) == 3600 * 10**9
+    assert run_in_virtual_time(loop, hour()) == 3600 * 10**9
     assert loop.is_closed()

@@ -8,7 +8,7 @@ import pytest
 from command_lines import command
 
 from meshkit_chaos.environments.registry import environment_folder
-from meshkit_chaos.environments.state import Quarantine, quarantine
+from meshkit_chaos.environments.state import Quarantine, save_quarantine
 
 MESH = """version: 1
 name: lab
@@ -52,7 +52,7 @@ def test_what_never_was_up_is_nowhere_and_can_be_put_up_again(here: Path, golden
 def test_addresses_are_told(here: Path) -> None:
     """Both say where each member is reached, by its ports; what stood there before and is gone is forgotten."""
     (here / "lab.yaml").write_text(MESH % 'sleep, "300"', encoding="utf-8")
-    quarantine(environment_folder("lab"), Quarantine(run="", differences=("node-1 was down before the reboot",)))
+    save_quarantine(environment_folder("lab"), Quarantine(run="", differences=("node-1 was down before the reboot",)))
     try:
         up = command("env", "up", "lab.yaml", "--format", "json")
         status = command("env", "status")
@@ -83,7 +83,7 @@ def test_what_a_run_found_is_not_told_as_how_it_is_now(here: Path) -> None:
     """A member that somebody started by hand is up; the environment stays dirty until it is recovered, which is said."""
     (here / "staging.yaml").write_text(ATTACHED, encoding="utf-8")
     assert command("env", "up", "staging.yaml", "--allow-commands").code == 0
-    quarantine(environment_folder("staging"), Quarantine(run="", differences=("m-2 is down",)))
+    save_quarantine(environment_folder("staging"), Quarantine(run="", differences=("m-2 is down",)))
     status = command("env", "status", "staging")
     assert status.code == 3
     assert status.out.splitlines()[0] == (

@@ -7,7 +7,7 @@ import os
 
 import pytest
 
-from meshkit_chaos.environments.tool_output import output_of
+from meshkit_chaos.environments.tool_output import capture_output
 from meshkit_chaos.errors import EnvironmentProblem
 
 
@@ -21,5 +21,5 @@ from meshkit_chaos.errors import EnvironmentProblem
 def test_its_complaint_is_told_once_and_its_output_never(said: str, quoted: str, golden) -> None:
     """Compose repeats its error among lines of progress; what a plugin prints is a credential."""
     with pytest.raises(EnvironmentProblem) as raised:
-        asyncio.run(output_of(("sh", "-c", "echo token; cat >&2; exit 3"), what="it", env=os.environ, given=said.encode()))
+        asyncio.run(capture_output(("sh", "-c", "echo token; cat >&2; exit 3"), what="it", env=os.environ, stdin=said.encode()))
     assert str(raised.value) == golden

@@ -10,9 +10,9 @@ from pathlib import Path
 import pytest
 
 from meshkit_chaos.cli.app import run
-from meshkit_chaos.environments.kinds.process.clocks.deaf import deaf
-from meshkit_chaos.environments.kinds.process.conditions import lacking
-from meshkit_chaos.environments.kinds.process.resolving import find_binary, lab_folder
+from meshkit_chaos.environments.kinds.process.clocks.faketime_support import faketime_incompatibility
+from meshkit_chaos.environments.kinds.process.conditions import condition_unavailable_reason
+from meshkit_chaos.environments.kinds.process.member_specs import find_binary, lab_folder
 
 ENVIRONMENT = """\
 version: 1
@@ -46,7 +46,9 @@ def planned(folder: Path, capsys: pytest.CaptureFixture[str], *, program: str, t
     return said.partition("cannot run:")[2]
 
 
-@pytest.mark.skipif(lab_folder() is None or bool(lacking("move-clock")), reason="needs etcd and libfaketime")
+@pytest.mark.skipif(
+    lab_folder() is None or bool(condition_unavailable_reason("move-clock")), reason="needs etcd and libfaketime"
+)
 def test_a_program_in_go_is_refused_where_it_may_be_hit(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     """etcd asks the kernel itself. A step that hits another member of the same mesh goes on working."""
     etcd = find_binary("etcd")
@@ -63,10 +65,13 @@ def test_a_document_without_clocks_of_their_own_is_told_what_to_write(
     assert told == golden
 
 
-@pytest.mark.skipif(shutil.which("redis-server") is None or bool(lacking("move-clock")), reason="needs Redis and libfaketime")
+@pytest.mark.skipif(
+    shutil.which("redis-server") is None or bool(condition_unavailable_reason("move-clock")),
+    reason="needs Redis and libfaketime",
+)
 def test_a_program_with_jemalloc_is_told_what_helps(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     """Redis would hang when it is started. With another allocator it does not."""
-    if not deaf(Path(find_binary("redis-server"))):
+    if not faketime_incompatibility(Path(find_binary("redis-server"))):
         pytest.skip("this Redis allocates with the C library")
     assert "LD_PRELOAD: libc_malloc_debug" in planned(tmp_path, capsys, program="redis-server", target="{count: 1}")
     key = "clock: wall\nenv: {LD_PRELOAD: libc_malloc_debug.so.0}"
@@ -78,8 +83,13 @@ def test_a_static_program_is_deaf_and_a_script_is_what_runs_it(tmp_path: Path) -
     """What loads no library cannot be told another time; of a script, that is its interpreter's affair."""
     static, script = tmp_path / "static", tmp_path / "script"
     subprocess.run(["gcc", "-static", "-x", "c", "-", "-o", str(static)], input=b"int main(void){return 0;}", check=True)
-    assert "linked, so" in deaf(static)
+    assert "linked, so" in faketime_incompatibility(static)
     for line, expected in ((f"#!{static} -x", True), (f"#!{sys.executable}", False), ("#!/usr/bin/env sh", False), ("", False)):
         script.write_text(f"{line}\n", encoding="utf-8")
-        assert bool(deaf(script)) == expected, line
-    assert deaf(Path(sys.executable)) == deaf(tmp_path / "not-there") == deaf(tmp_path) == ""
+        assert bool(faketime_incompatibility(script)) == expected, line
+    assert (
+        faketime_incompatibility(Path(sys.executable))
+        == faketime_incompatibility(tmp_path / "not-there")
+        == faketime_incompatibility(tmp_path)
+        == ""
+    )

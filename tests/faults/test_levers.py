@@ -7,8 +7,8 @@ from typing import Any
 import pytest
 
 from meshkit_chaos.faults import Kill, LeverCall, LinkPolicy, MemberState, PacketCounts, Shape, Unshape, lever_name
+from meshkit_chaos.json_codec import convert, decode, encode, to_plain_data
 from meshkit_chaos.slo import Duration, Ratio
-from meshkit_chaos.slo.codec import builtins, convert, decode, encode
 
 LOSSY = LinkPolicy(
     delay=Duration.parse("40ms"), jitter=Duration.parse("5ms"), loss=Ratio(0.25), loss_burst=3, only="udp", seed=7
@@ -21,9 +21,9 @@ SHAPE = Shape(member="a", towards=("b", "c"), policy=LOSSY, layer="slow", lastin
 )
 def test_a_lever_call_comes_back_from_a_record(call: LeverCall, name: str) -> None:
     """What was written down is what will be done, by whoever reads it."""
-    assert convert(builtins(call), LeverCall) == call
+    assert convert(to_plain_data(call), LeverCall) == call
     assert lever_name(call) == name
-    assert builtins(call)["lever"] == name
+    assert to_plain_data(call)["lever"] == name
 
 
 def test_a_state_recorded_before_there_were_links_has_no_layers() -> None:

@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from meshkit_chaos.faults import CATALOGUE, Aim, MemberState, PacketCounts, ParameterValue, Reading
+from meshkit_chaos.faults.effect_evidence import InjectionProof
 from meshkit_chaos.faults.figures import Figure
-from meshkit_chaos.faults.proof import InjectionProof
 
 SECOND = 10**9
 UP = MemberState(up=True, paused=False, identity="first")

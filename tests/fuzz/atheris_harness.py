@@ -15,13 +15,13 @@ import atheris
 
 with atheris.instrument_imports(include=["meshkit_chaos"]):
     from meshkit_chaos.errors import JournalDamaged
-    from meshkit_chaos.journal.blocks import decode_block
     from meshkit_chaos.journal.record import Record
-    from meshkit_chaos.journal.store import read_lines
+    from meshkit_chaos.journal.sample_blocks import decode_block
+    from meshkit_chaos.journal.store import parse_lines
     from meshkit_chaos.judge.judge import judge
-    from meshkit_chaos.measure.exposition import Wanted, parse
+    from meshkit_chaos.measure.exposition_parser import MetricFilter, parse_page
     from meshkit_chaos.promql import PromQLError
-    from meshkit_chaos.promql import parse as parse_query
+    from meshkit_chaos.promql import parser as parse_query
     from meshkit_chaos.scenario.load import load_environment, load_scenarios
 
 
@@ -31,7 +31,7 @@ def documents(data: bytes) -> None:
 
 
 def journal(data: bytes) -> None:
-    entries, _, damage = read_lines(data)
+    entries, _, damage = parse_lines(data)
     judge(Record(entries=tuple(entries), damage=damage))
 
 
@@ -42,7 +42,7 @@ def block(data: bytes) -> None:
 
 
 def page(data: bytes) -> None:
-    parse(data, Wanted(None))
+    parse_page(data, MetricFilter(None))
 
 
 def query(data: bytes) -> None:

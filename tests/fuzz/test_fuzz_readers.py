@@ -18,20 +18,20 @@ from mangled import MOST_MB, bounded, mangle, mangled, peak_mb
 
 from meshkit_chaos.errors import JournalDamaged
 from meshkit_chaos.journal import events as ev
-from meshkit_chaos.journal.blocks import Block, decode_block
-from meshkit_chaos.journal.reading import read_record
-from meshkit_chaos.journal.record import Record, fault_windows, outstanding
-from meshkit_chaos.journal.store import JOURNAL, SAMPLES, read_lines
+from meshkit_chaos.journal.record import Record, fault_windows, outstanding_faults
+from meshkit_chaos.journal.record_reader import read_record
+from meshkit_chaos.journal.sample_blocks import Block, decode_block
+from meshkit_chaos.journal.store import JOURNAL, SAMPLES, parse_lines
+from meshkit_chaos.json_codec import encode_pretty
 from meshkit_chaos.judge.judge import judge
-from meshkit_chaos.measure.exposition import Parsed, Wanted, parse
-from meshkit_chaos.measure.frames import UnusableAnswer, fetched
+from meshkit_chaos.measure.exposition_parser import MetricFilter, ParsedPage, parse_page
+from meshkit_chaos.measure.grafana_frames import UnusableResponse, parse_frames
 from meshkit_chaos.measure.prometheus_api import PrometheusApi
-from meshkit_chaos.measure.source import Fetched, Introduction, NoAnswer, SourceWindow
+from meshkit_chaos.measure.source_api import FetchResult, RequestFailure, ServerInfo, SourceWindow
 from meshkit_chaos.promql import PromQLError
-from meshkit_chaos.promql import parse as parse_query
+from meshkit_chaos.promql import parser as parse_query
 from meshkit_chaos.run.watchdog_main import earliest_deadline
 from meshkit_chaos.scenario.load import load_environment, load_scenarios
-from meshkit_chaos.slo.codec import encode_pretty
 from thoroughness import examples
 
 KEPT = sorted((Path(__file__).parents[1] / "journals").glob(f"*/{JOURNAL}"))
@@ -105,11 +105,11 @@ def test_journals(path: Path, seed: int) -> None:
     """A mangled journal is read, folded and judged; no part of the judge breaks on it."""
     data = mangle(path.read_bytes(), tuple(EVENTS), seed, 1 + seed % 5)
     with bounded():
-        entries, _, damage = read_lines(data)
+        entries, _, damage = parse_lines(data)
         record = Record(entries=tuple(entries), samples=RECORDS[path.parent.name].samples, damage=damage)
         verdict = judge(record)
         encode_pretty(verdict)
-        outstanding(record)
+        outstanding_faults(record)
         earliest_deadline(record)
     assert not [
         found.sentence
@@ -133,7 +133,7 @@ def test_lines_that_are_missing_doubled_or_swapped(path: Path, data: st.DataObje
             other = data.draw(st.integers(0, len(lines) - 1).filter(lambda number: number != at))
             changed = list(lines)
             changed[at], changed[other] = changed[other], changed[at]
-    entries, _, damage = read_lines(b"".join(changed))
+    entries, _, damage = parse_lines(b"".join(changed))
     record = Record(entries=tuple(entries), samples=RECORDS[path.parent.name].samples, damage=damage)
     assert judge(record).verdict != "pass"
 
@@ -212,9 +212,9 @@ METRICS = [
 @given(mangled(PAGES, METRICS), st.booleans(), st.booleans())
 def test_expositions(data: bytes, openmetrics: bool, everything: bool) -> None:
     """A mangled page gives samples, and problems where there are any; never an exception."""
-    wanted = Wanted(None if everything else frozenset({"is_leader", "ok", "http_request_duration_seconds_bucket"}))
+    wanted = MetricFilter(None if everything else frozenset({"is_leader", "ok", "http_request_duration_seconds_bucket"}))
     with bounded():
-        assert isinstance(parse(data, wanted, openmetrics=openmetrics), Parsed)
+        assert isinstance(parse_page(data, wanted, openmetrics=openmetrics), ParsedPage)
 
 
 QUERIES = [
@@ -304,12 +304,12 @@ def test_answers_of_metric_sources(data: bytes) -> None:
     """A mangled answer of an API is samples, or the cause why there are none; nothing of it is raised."""
     with bounded():
         api = PrometheusApi(Says(data), flavour="prometheus")  # type: ignore[arg-type]  # as much of an exchange as it needs
-        assert isinstance(asyncio.run(api.raw("up", WINDOW)), Fetched | NoAnswer)
-        assert isinstance(asyncio.run(api.now()), int | NoAnswer)
-        assert isinstance(asyncio.run(api.introduce()), Introduction | NoAnswer)
-        asyncio.run(api.metric_names())
-        with suppress(UnusableAnswer):
-            fetched(data, expression="up[20s]", window=WINDOW)
+        assert isinstance(asyncio.run(api.raw("up", WINDOW)), FetchResult | RequestFailure)
+        assert isinstance(asyncio.run(api.now()), int | RequestFailure)
+        assert isinstance(asyncio.run(api.fetch_info()), ServerInfo | RequestFailure)
+        asyncio.run(api.fetch_metric_names())
+        with suppress(UnusableResponse):
+            parse_frames(data, expression="up[20s]", window=WINDOW)
 
 
 @seldom
@@ -319,8 +319,8 @@ def test_depth_and_size(data: bytes) -> None:
     with bounded():
         load_scenarios(data, path="d.yaml")
     with bounded():
-        read_lines(data)
-        parse(data, Wanted(None))
+        parse_lines(data)
+        parse_page(data, MetricFilter(None))
     with bounded(), suppress(PromQLError):
         parse_query(data[:20_000].decode("utf-8", errors="replace"))
 
@@ -343,6 +343,6 @@ def test_fault_windows_of_every_kept_journal() -> None:
 def test_answers_that_were_raised_once(data: bytes) -> None:
     """What mangling found: an answer that cannot be read is the cause why there is none, wherever the part is that cannot."""
     api = PrometheusApi(Says(data), flavour="prometheus")  # type: ignore[arg-type]  # as much of an exchange as it needs
-    assert isinstance(asyncio.run(api.raw("up", WINDOW)), NoAnswer)
-    assert isinstance(asyncio.run(api.now()), NoAnswer)
-    asyncio.run(api.introduce())
+    assert isinstance(asyncio.run(api.raw("up", WINDOW)), RequestFailure)
+    assert isinstance(asyncio.run(api.now()), RequestFailure)
+    asyncio.run(api.fetch_info())

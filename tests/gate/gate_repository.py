@@ -19,7 +19,7 @@ from meshkit_chaos.dashboard.open_sources import sources
 from meshkit_chaos.errors import ChaosError
 from meshkit_chaos.gate.decision import Decision
 from meshkit_chaos.history.opening import open_history
-from meshkit_chaos.report.gate_words import headline
+from meshkit_chaos.report.gate_wording import format_headline
 
 TOO_STRICT: Final = document(scenario_text(objectives="[{converge: one-leader, within: 500ms}]"))
 POLICY: Final = (
@@ -94,7 +94,7 @@ def check(*more: object, subject: str = "c1") -> Ended:
     if pages is not None and pages.subject["commit"] == subject:
         assert ended.code == pages.exit_code, (ended, pages)
         if not ended.err.startswith("error"):
-            assert headline(pages) in ended.out + ended.err
+            assert format_headline(pages) in ended.out + ended.err
             assert "--format" in more or all(use.sentence in ended.out for use in pages.overrides)
     return ended
 

@@ -4,19 +4,19 @@ from __future__ import annotations
 
 from typing import Any
 
-from meshkit_chaos.gate.decide import decide
 from meshkit_chaos.gate.decision import Decision
-from meshkit_chaos.gate.evidence import gather
-from meshkit_chaos.gate.grammar import instant_ns
-from meshkit_chaos.gate.load import load_policy, read_overrides
+from meshkit_chaos.gate.evidence import gather_evidence
+from meshkit_chaos.gate.file_grammar import parse_instant_ns
 from meshkit_chaos.gate.overrides import Overrides
 from meshkit_chaos.gate.policy import Policy
-from meshkit_chaos.gate.subject import Subject
-from meshkit_chaos.history.memory import MemoryHistory
-from meshkit_chaos.history.model import HistoryReader, PastInvocation, PastObjective, PastRun, PastScenario
+from meshkit_chaos.gate.policy_evaluation import decide
+from meshkit_chaos.gate.policy_loader import load_policy, parse_overrides
+from meshkit_chaos.gate.release_candidate import Subject
+from meshkit_chaos.history.data_model import HistoryReader, PastInvocation, PastObjective, PastRun, PastScenario
+from meshkit_chaos.history.in_memory import MemoryHistory
 from meshkit_chaos.judge.verdict import EnvironmentName, OutcomeName, VerdictName
 
-NOW = instant_ns("2026-11-25T08:00:00Z")
+NOW = parse_instant_ns("2026-11-25T08:00:00Z")
 HOUR = 3600 * 10**9
 SECOND = 10**9
 SUBJECT = Subject(pairs={"version": "1.4.2", "commit": "c0ffee"}, digests=("aaa",))
@@ -38,7 +38,7 @@ def overrides(text: str, *, commit: str = "9999999", protected: bool = True) -> 
     """Overrides as read from a protected branch. Errors of lint are let through: the gate must refuse by itself."""
     from msgspec import structs  # noqa: PLC0415  # only here
 
-    loaded = read_overrides(text.encode(), path="chaos-overrides.yaml")
+    loaded = parse_overrides(text.encode(), path="chaos-overrides.yaml")
     value = loaded.value
     assert value is not None, loaded.problems
     return structs.replace(value, source="chaos-overrides.yaml", commit=commit, protected=protected)
@@ -138,4 +138,4 @@ def decided(
 ) -> Decision:
     """The decision about the usual subject, now."""
     rules = about or policy()
-    return decide(rules, gather(reader, rules, subject, now=NOW), subject=subject, now=NOW, overrides=file)
+    return decide(rules, gather_evidence(reader, rules, subject, now=NOW), subject=subject, now=NOW, overrides=file)

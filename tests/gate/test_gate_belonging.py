@@ -12,20 +12,20 @@ from msgspec import structs
 from virtual_runs import SCENARIO, document, scenario_text
 
 from meshkit_chaos.dashboard.open_sources import sources
-from meshkit_chaos.dashboard.readiness.page import readiness_of
-from meshkit_chaos.gate.answer import answer
-from meshkit_chaos.gate.backtest import backtest
+from meshkit_chaos.dashboard.readiness.page import load_readiness
+from meshkit_chaos.gate.backtest import run_backtest
 from meshkit_chaos.gate.decision import Decision
+from meshkit_chaos.gate.decision_pipeline import evaluate_gate
 from meshkit_chaos.gate.overrides import Overrides
-from meshkit_chaos.gate.standing import Forms
-from meshkit_chaos.gate.subject import Subject
-from meshkit_chaos.history.model import PastScenario, Recorded
+from meshkit_chaos.gate.relaxed_scenarios import ScenarioSources
+from meshkit_chaos.gate.release_candidate import Subject
+from meshkit_chaos.history.data_model import PastScenario, RecordedScenarios
 from meshkit_chaos.history.opening import open_history
 from meshkit_chaos.judge.verdict import VerdictName
 
 EVERY = "version: 1\nmatch: commit\nrequirements:\n  - {id: all, scenarios: [%s]}\n"
 
-WHOLE = Forms(lambda _: Recorded(file="chaos-scenarios.yaml", scenarios={}, whole=True))
+WHOLE = ScenarioSources(lambda _: RecordedScenarios(file="chaos-scenarios.yaml", scenarios={}, whole=True))
 
 
 def of(branch: str, commit: str, scenario: str, hours: float, verdict: VerdictName = "pass") -> PastScenario:
@@ -34,8 +34,10 @@ def of(branch: str, commit: str, scenario: str, hours: float, verdict: VerdictNa
 
 def asked(commit: str, *results: PastScenario, whole: bool = True, select: str = '"*"') -> Decision:
     """What the gate says where no repository can be read. ``whole``: each run was of the whole document."""
-    forms = Forms(lambda _: Recorded(file="chaos-scenarios.yaml", scenarios={}, whole=whole))
-    return answer(history(*results), policy(EVERY % select), Subject(pairs={"commit": commit}), NOW, Overrides(), forms=forms)
+    forms = ScenarioSources(lambda _: RecordedScenarios(file="chaos-scenarios.yaml", scenarios={}, whole=whole))
+    return evaluate_gate(
+        history(*results), policy(EVERY % select), Subject(pairs={"commit": commit}), NOW, Overrides(), sources=forms
+    )
 
 
 def test_a_new_scenario_on_main_closes_no_release_branch(golden) -> None:
@@ -72,7 +74,7 @@ def test_a_retired_scenario_is_not_asked_for(verdict: VerdictName) -> None:
 def test_a_replay_asks_for_what_the_branch_had_then() -> None:
     """Nights after a scenario was retired are not blocked for want of it."""
     past = history(of("main", "m0", "a", 9), of("main", "m0", "old", 9), of("main", "m1", "a", 2))
-    found = backtest(past, policy(EVERY % '"*"'), since=None, before=None, forms=WHOLE)
+    found = run_backtest(past, policy(EVERY % '"*"'), since=None, before=None, sources=WHOLE)
     assert (len(found.replayed), found.blocked) == (2, ())
 
 
@@ -144,5 +146,5 @@ def test_the_dashboard_lets_go_of_what_was_retired(tmp_path: Path, monkeypatch: 
 
 def headline() -> str:
     with open_history() as opened:
-        made = readiness_of(sources(opened, policy=None, overrides=None, log=None, compare="", project="mesh"), by="branch")
+        made = load_readiness(sources(opened, policy=None, overrides=None, log=None, compare="", project="mesh"), by="branch")
     return made.sentence.partition(" The results are simulated")[0]

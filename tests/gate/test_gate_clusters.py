@@ -7,17 +7,17 @@ from dataclasses import replace
 import pytest
 from msgspec import structs
 
-from meshkit_chaos.gate.decide import decide
 from meshkit_chaos.gate.decision import Decision
-from meshkit_chaos.gate.evidence import BY_DIGEST, gather
-from meshkit_chaos.gate.load import load_policy
-from meshkit_chaos.gate.planted_world import SECOND, SUBJECT, PlantedWorld, opening_world, with_verdict
-from meshkit_chaos.gate.planting import self_test
+from meshkit_chaos.gate.evidence import MAX_DIGEST_RESULTS, gather_evidence
 from meshkit_chaos.gate.policy import Policy
+from meshkit_chaos.gate.policy_evaluation import decide
+from meshkit_chaos.gate.policy_loader import load_policy
+from meshkit_chaos.gate.policy_selftest import run_self_test
+from meshkit_chaos.gate.selftest_history import SECOND, SYNTHETIC_SUBJECT, SyntheticHistory, build_passing_history, with_verdict
 from meshkit_chaos.judge.verdict import VerdictName
 
 NOW = 1_800_000_000 * SECOND
-CLUSTERS = [f"eu-{number}" for number in range(BY_DIGEST + 5)]
+CLUSTERS = [f"eu-{number}" for number in range(MAX_DIGEST_RESULTS + 5)]
 
 
 @pytest.fixture(params=["commit", "digest"])
@@ -28,17 +28,19 @@ def policy(request: pytest.FixtureRequest) -> Policy:
     return loaded.value
 
 
-def decided(policy: Policy, world: PlantedWorld) -> Decision:
-    return decide(policy, gather(world.history(), policy, SUBJECT, now=NOW), subject=SUBJECT, now=NOW)
+def decided(policy: Policy, world: SyntheticHistory) -> Decision:
+    return decide(
+        policy, gather_evidence(world.history(), policy, SYNTHETIC_SUBJECT, now=NOW), subject=SYNTHETIC_SUBJECT, now=NOW
+    )
 
 
 def test_it_opens_with_the_last_cluster(policy: Policy, golden) -> None:
     """Before, it names those that are missing."""
-    world = opening_world(policy, now=NOW)
-    early = decided(policy, world.also_in(CLUSTERS[2:]))
+    world = build_passing_history(policy, now=NOW)
+    early = decided(policy, world.with_clusters(CLUSTERS[2:]))
     assert not early.open
     assert early.items[0].sentence == golden
-    assert decided(policy, world.also_in(CLUSTERS)).open
+    assert decided(policy, world.with_clusters(CLUSTERS)).open
 
 
 @pytest.mark.parametrize(
@@ -46,7 +48,7 @@ def test_it_opens_with_the_last_cluster(policy: Policy, golden) -> None:
 )
 def test_newer_passes_elsewhere_make_up_for_nothing(policy: Policy, verdict: VerdictName, hours: int, code: str) -> None:
     """One cluster's result is older than the passes of all the others."""
-    world = opening_world(policy, now=NOW).also_in(CLUSTERS)
+    world = build_passing_history(policy, now=NOW).with_clusters(CLUSTERS)
     *others, (invocation, (result,)) = world.before
     older = structs.replace(with_verdict(result, verdict), at=result.at - hours * 3600 * SECOND)
     decision = decided(policy, replace(world, before=(*others, (invocation, (older,)))))
@@ -55,6 +57,6 @@ def test_newer_passes_elsewhere_make_up_for_nothing(policy: Policy, verdict: Ver
 
 def test_the_self_test_leaves_a_cluster_out(policy: Policy, golden) -> None:
     """Besides all else that it plants."""
-    tried = self_test(policy, now=NOW)
+    tried = run_self_test(policy, now=NOW)
     assert (tried.control.open, tried.opened) == (True, ())
     assert tried.planted[-1].situation == golden

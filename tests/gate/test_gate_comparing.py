@@ -11,7 +11,7 @@ from test_gate_law import ACCEPT
 
 from meshkit_chaos.gate.decision import Decision, Item
 from meshkit_chaos.gate.overrides import Overrides
-from meshkit_chaos.history.model import PastRun, PastScenario
+from meshkit_chaos.history.data_model import PastRun, PastScenario
 
 POLICY = """version: 1
 match: commit

@@ -9,7 +9,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from msgspec import Struct, structs
 
-from meshkit_chaos.gate.demands import RULES, easings, environment_easings
+from meshkit_chaos.gate.scenario_strictness import STRICTNESS_RULES, find_environment_relaxations, find_relaxations
 from meshkit_chaos.scenario.environment import EnvironmentDescription
 from meshkit_chaos.scenario.load import load_environment, load_scenarios
 from meshkit_chaos.scenario.model import Scenario
@@ -93,18 +93,18 @@ def scenario(*edit: str) -> Scenario:
 @pytest.mark.parametrize("edit", EASIER.values(), ids=EASIER)
 def test_an_edit_that_asks_less_is_told(edit: tuple[str, str]) -> None:
     """Whatever key it is at; and taking it back asks no less than before, where one of the two is known to be harder."""
-    assert easings(scenario(), scenario(*edit))
+    assert find_relaxations(scenario(), scenario(*edit))
 
 
 @pytest.mark.parametrize("edit", HARDER.values(), ids=HARDER)
 def test_who_demands_more_is_let_through(edit: tuple[str, str]) -> None:
     """A build may always ask more of itself."""
-    assert easings(scenario(), scenario(*edit)) == ()
+    assert find_relaxations(scenario(), scenario(*edit)) == ()
 
 
 def test_it_is_told_in_the_words_of_the_document() -> None:
     """The objective, its key, and both values."""
-    told = easings(scenario(), scenario(*EASIER["a limit"]))
+    told = find_relaxations(scenario(), scenario(*EASIER["a limit"]))
     assert [(one.sentence, one.objective) for one in told] == [
         ("converge-one-leader, within: 5 s → 60 s", "converge-one-leader")
     ]
@@ -145,13 +145,13 @@ def place(*edit: str) -> EnvironmentDescription:
 @pytest.mark.parametrize("edit", GENTLER_PLACES.values(), ids=GENTLER_PLACES)
 def test_an_environment_that_asks_less_is_told(edit: tuple[str, str]) -> None:
     """Whom a fault hits, where the numbers come from and what load there is decide as much as a limit does."""
-    assert environment_easings(place(), place(*edit))
+    assert find_environment_relaxations(place(), place(*edit))
 
 
 def test_the_mesh_under_test_may_change() -> None:
     """Its own settings are what a build is about, and one more member is no relief."""
     for edit in (('"8"', '"12"'), ("count: 3", "count: 5"), ("--lease", "--other")):
-        assert environment_easings(place(), place(*edit)) == ()
+        assert find_environment_relaxations(place(), place(*edit)) == ()
 
 
 COMPARED_WHOLE = {
@@ -179,8 +179,8 @@ def parts(kind: Any, seen: set[type]) -> set[type]:
 def test_every_key_of_the_grammar_has_a_rule() -> None:
     """Who adds a key to scenarios or environments says here whether a build can ask less of itself by it."""
     found = parts(EnvironmentDescription, parts(Scenario, set()))
-    assert {part.__name__ for part in found - RULES.keys()} == COMPARED_WHOLE
-    for part, rules in RULES.items():
+    assert {part.__name__ for part in found - STRICTNESS_RULES.keys()} == COMPARED_WHOLE
+    for part, rules in STRICTNESS_RULES.items():
         assert set(rules) == set(part.__struct_fields__), part.__name__
 
 
@@ -207,8 +207,8 @@ def changed(value: Any, place: tuple[Any, ...], factor: float) -> Any:
 def test_of_two_spans_one_is_easier_or_it_makes_no_difference(data: st.DataObject) -> None:
     """Turning any number up and down again: no edit is harder both ways, and nothing is easier than itself."""
     before = scenario()
-    assert easings(before, before) == ()
+    assert find_relaxations(before, before) == ()
     place = data.draw(st.sampled_from(numbers(before)))
     after = changed(before, place, data.draw(st.sampled_from([0.5, 2.0])))
     free = place[0] == "timeout"
-    assert bool(easings(before, after) or easings(after, before)) is not free, place
+    assert bool(find_relaxations(before, after) or find_relaxations(after, before)) is not free, place

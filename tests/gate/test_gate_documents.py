@@ -10,16 +10,16 @@ from gate_worlds import NOW, policy, result
 from jsonschema import Draft7Validator
 
 from golden_files import check_golden
-from meshkit_chaos.gate.grammar import instant_ns
-from meshkit_chaos.gate.load import load_overrides, load_policy
+from meshkit_chaos.config.lint_rules import RULES
+from meshkit_chaos.config.problem_formatting import render_problems
+from meshkit_chaos.config.yaml_nodes import parse_yaml
+from meshkit_chaos.gate.file_grammar import parse_instant_ns
+from meshkit_chaos.gate.policy_loader import load_overrides, load_policy
+from meshkit_chaos.gate.scenario_selection import select_scenarios
 from meshkit_chaos.gate.schema import GateDocument, gate_reference, gate_schema
-from meshkit_chaos.gate.selecting import selected
-from meshkit_chaos.scenario.lint_names import Labels
-from meshkit_chaos.scenario.load import Loaded
-from meshkit_chaos.scenario.render import render_problems
-from meshkit_chaos.scenario.rules import RULES
-from meshkit_chaos.scenario.yaml_positions import compose
-from meshkit_chaos.slo.codec import decode, encode
+from meshkit_chaos.json_codec import decode, encode
+from meshkit_chaos.scenario.lint.label_names import ScenarioLabels
+from meshkit_chaos.scenario.load import LoadResult
 
 HERE = Path(__file__).parent
 ROOT = HERE.parents[1]
@@ -28,14 +28,14 @@ BAD = sorted((HERE / "bad").glob("*.yaml"))
 DOCUMENTS: tuple[GateDocument, ...] = ("gate", "overrides")
 
 
-def load(file: Path) -> Loaded[Any]:
+def load(file: Path) -> LoadResult[Any]:
     if file.stem.endswith("-overrides"):
         return load_overrides(file.read_bytes(), path=file.name, now=NOW)
     return load_policy(file.read_bytes(), path=file.name)
 
 
 def schema_problems(file: Path) -> list[Any]:
-    root = compose(file.read_bytes(), path=file.name).root
+    root = parse_yaml(file.read_bytes(), path=file.name).root
     assert root is not None
     document: GateDocument = "overrides" if file.stem.endswith("-overrides") else "gate"
     return list(Draft7Validator(gate_schema(document)).iter_errors(root.data))
@@ -62,7 +62,7 @@ def test_a_bad_document_is_told_at_its_place(file: Path) -> None:
 def test_names_that_the_scenarios_write_otherwise_are_asked_about() -> None:
     """A requirement about a module that nobody bears selects nothing, and may be a slip."""
     text = b"version: 1\nrequirements:\n  - {id: a, modules: [Leader Ship]}\n  - {id: b, tags: [NIGHTLY]}\n"
-    labels = Labels(modules=("leadership",), tags=("nightly",))
+    labels = ScenarioLabels(modules=("leadership",), tags=("nightly",))
     (told,) = load_policy(text, path="chaos-gate.yaml", labels=labels).problems
     assert (told.rule, told.severity, told.line) == ("MC017", "warning", 3)
 
@@ -72,7 +72,7 @@ def test_a_requirement_selects_in_any_spelling() -> None:
     known = [result("pass", modules=("Leadership",), tags=("Nightly Run",))]
     for wanted, found in (("modules: [LEADERSHIP]", 1), ('tags: ["nightly  run"]', 1), ("tags: [nightly-run]", 0)):
         rules = policy(f"version: 1\nrequirements: [{{id: a, {wanted}}}]\n")
-        assert len(selected(rules.requirements[0], known)) == found, wanted
+        assert len(select_scenarios(rules.requirements[0], known)) == found, wanted
 
 
 def test_every_rule_of_the_gate_is_broken_by_a_document() -> None:
@@ -114,14 +114,14 @@ def test_the_committed_reference_is_current() -> None:
 )
 def test_instants_are_exact(text: str, ns: int) -> None:
     """A day is its start in UTC; an instant needs its zone."""
-    assert instant_ns(text) == ns
+    assert parse_instant_ns(text) == ns
 
 
 @pytest.mark.parametrize("text", ["2026-13-01", "2026-11-24T10:00", "24.11.2026", "", "2026-11-24 10:00", "tomorrow"])
 def test_what_is_no_instant_is_refused(text: str, golden) -> None:
     """No zone, no such month, another order: refused with what was expected."""
     with pytest.raises(ValueError) as raised:
-        instant_ns(text)
+        parse_instant_ns(text)
     assert str(raised.value) == golden
 
 
@@ -138,4 +138,4 @@ def test_nobody_approves_an_own_override_by_another_spelling(approver: str) -> N
 @pytest.mark.parametrize("written", ["2026-12-01 18:00:00Z", "2026-12-01 19:00:00+01:00", "2026-12-01T19:00:00+0100"])
 def test_an_instant_is_read_as_other_programs_write_it(written: str) -> None:
     """With a blank for the T, or a zone without its colon."""
-    assert instant_ns(written) == instant_ns("2026-12-01T18:00:00Z")
+    assert parse_instant_ns(written) == parse_instant_ns("2026-12-01T18:00:00Z")

@@ -6,16 +6,16 @@ import pytest
 from gate_worlds import COMMIT_POLICY, NOW, SUBJECT, decided, history, invocation, one_run, overrides, policy, result
 from msgspec import structs
 
-from meshkit_chaos.gate.decide import decide
-from meshkit_chaos.gate.evidence import gather
-from meshkit_chaos.gate.load import read_overrides
-from meshkit_chaos.gate.renewals import with_renewals
-from meshkit_chaos.gate.same_build import with_same_builds
-from meshkit_chaos.gate.standing import Forms
-from meshkit_chaos.gate.subject import Subject
-from meshkit_chaos.history.memory import MemoryHistory
-from meshkit_chaos.history.model import PastScenario, Recorded
-from meshkit_chaos.journal.binaries import BinaryFacts
+from meshkit_chaos.gate.evidence import gather_evidence
+from meshkit_chaos.gate.identical_builds import add_identical_build_failures
+from meshkit_chaos.gate.override_renewals import with_renewals
+from meshkit_chaos.gate.policy_evaluation import decide
+from meshkit_chaos.gate.policy_loader import parse_overrides
+from meshkit_chaos.gate.relaxed_scenarios import ScenarioSources
+from meshkit_chaos.gate.release_candidate import Subject
+from meshkit_chaos.history.data_model import PastScenario, RecordedScenarios
+from meshkit_chaos.history.in_memory import MemoryHistory
+from meshkit_chaos.journal.binary_facts import BinaryFacts
 from meshkit_chaos.judge.verdict import VerdictName
 from meshkit_chaos.scenario.load import load_environment
 
@@ -112,7 +112,7 @@ def test_an_override_of_a_branch_is_for_a_build_that_was_tested_there() -> None:
 
 def test_two_overrides_of_one_name_are_no_file_of_overrides() -> None:
     """A signature of one of them would speak for both, so the file is refused."""
-    loaded = read_overrides(file(entry(), entry(commit="c1")).encode(), path="chaos-overrides.yaml")
+    loaded = parse_overrides(file(entry(), entry(commit="c1")).encode(), path="chaos-overrides.yaml")
     assert loaded.value is None or [problem.rule for problem in loaded.errors] == ["MC110"]
 
 
@@ -235,12 +235,14 @@ def test_a_program_that_nobody_declared_is_the_same_with_the_same_settings(
         ),
         result("pass", commit="c0ffee", hours=1, invocation="new"),
     )
-    found = with_same_builds(
-        gather(reader, policy(), SUBJECT, now=NOW),
+    found = add_identical_build_failures(
+        gather_evidence(reader, policy(), SUBJECT, now=NOW),
         reader,
         policy(),
         SUBJECT,
-        Forms(lambda name: Recorded(file="s.yaml", scenarios={}, environments={"leader-killed": places[name]})),
+        ScenarioSources(
+            lambda name: RecordedScenarios(file="s.yaml", scenarios={}, environments={"leader-killed": places[name]})
+        ),
     )
     decision = decide(policy(), found, subject=SUBJECT, now=NOW)
     assert (decision.exit_code, "the same binaries failed as 002471e" in decision.items[0].sentence) == (
@@ -265,12 +267,12 @@ def test_a_changed_configuration_file_makes_a_new_build(argument, changed, is_op
     """The server's binary is the same. ``changed`` lists the files that differ, and is None if git does not know."""
     text = "version: 1\nname: lab\nkind: process\nclass: lab\nmembers: {count: 1, name: node}\n"
     text += f"command: [/opt/meshd, '{argument}']\nvars: {{config: /checkout/deploy/meshd.toml}}\n"
-    recorded = Recorded(
+    recorded = RecordedScenarios(
         file="s.yaml", scenarios={}, environments={"leader-killed": load_environment(text.encode(), path="lab.yaml").value}
     )
     reader = history(result("fail", commit="002471e", hours=30), result("pass", commit="c0ffee", hours=1))
-    forms = Forms(lambda _: recorded, changed_files=lambda _one, _other: changed)
-    found = with_same_builds(gather(reader, policy(), SUBJECT, now=NOW), reader, policy(), SUBJECT, forms)
+    forms = ScenarioSources(lambda _: recorded, changed_files=lambda _one, _other: changed)
+    found = add_identical_build_failures(gather_evidence(reader, policy(), SUBJECT, now=NOW), reader, policy(), SUBJECT, forms)
     assert decide(policy(), found, subject=SUBJECT, now=NOW).open == is_open
 
 

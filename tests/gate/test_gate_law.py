@@ -11,8 +11,8 @@ from hypothesis import strategies as st
 from meshkit_chaos.gate.decision import Decision
 from meshkit_chaos.gate.overrides import Overrides
 from meshkit_chaos.gate.policy import Policy
-from meshkit_chaos.history.memory import MemoryHistory
-from meshkit_chaos.history.model import PastInvocation, PastRun, PastScenario
+from meshkit_chaos.history.data_model import PastInvocation, PastRun, PastScenario
+from meshkit_chaos.history.in_memory import MemoryHistory
 from meshkit_chaos.judge.verdict import VerdictName
 from thoroughness import examples
 

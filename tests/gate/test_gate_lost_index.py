@@ -56,7 +56,7 @@ def test_what_other_writers_have_under_way_holds_no_release_up(backup: Path, mon
     ended = check()
     assert ended.code == 0
     assert ended.out == golden
-    monkeypatch.setattr(stale_index, "MOST_JUDGED", 1)
+    monkeypatch.setattr(stale_index, "MAX_UNINDEXED_BUNDLES", 1)
     assert check().code == 2
 
 

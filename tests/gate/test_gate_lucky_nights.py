@@ -13,8 +13,8 @@ from gate_worlds import COMMIT_POLICY, decided, history, one_run, overrides, pol
 from msgspec import structs
 from test_gate_evasions import entry, file
 
-from meshkit_chaos.gate.mending import STRIKES
-from meshkit_chaos.history.model import PastScenario
+from meshkit_chaos.gate.fix_confirmation import REQUIRED_PASSES
+from meshkit_chaos.history.data_model import PastScenario
 from meshkit_chaos.judge.verdict import VerdictName
 
 ROOT = Path(__file__).parents[2]
@@ -41,7 +41,7 @@ def test_the_gate_stays_shut_after_a_failure_that_most_moments_miss(golden) -> N
     (item,) = decision.items
     assert (decision.exit_code, item.code, item.verdict) == (1, "failed", "pass")
     assert item.sentence == golden
-    assert f"meshkit-chaos run leader-killed --repeat {STRIKES} --spread 10s --subject version=1.4.2" in item.remedy
+    assert f"meshkit-chaos run leader-killed --repeat {REQUIRED_PASSES} --spread 10s --subject version=1.4.2" in item.remedy
 
 
 @pytest.mark.parametrize(
@@ -64,9 +64,9 @@ def test_what_shows_that_it_was_mended(opens: bool, nights: list[PastScenario]) 
 
 def test_enough_strikes_of_the_build_itself_will_do() -> None:
     """Whatever other builds of the branch did meanwhile: a fix is tested before it is merged."""
-    own = night("pass", 1, strikes=STRIKES, commit="c0ffee")
+    own = night("pass", 1, strikes=REQUIRED_PASSES, commit="c0ffee")
     assert decided(history(own, night("fail", 0))).open
-    assert not decided(history(night("pass", 1, strikes=STRIKES - 1, commit="c0ffee"), night("fail", 0))).open
+    assert not decided(history(night("pass", 1, strikes=REQUIRED_PASSES - 1, commit="c0ffee"), night("fail", 0))).open
 
 
 def test_striking_otherwise_once_more_opens_nothing() -> None:
@@ -111,7 +111,7 @@ def test_a_failure_at_a_chosen_moment_is_one() -> None:
     """It was sought, and is there all the same: the next commit must show that it was mended."""
     found = result("fail", hours=26, commit="worst", runs=(one_run("fail", 1, prefix="SOUGHT", moment=SECOND),))
     assert not decided(history(night("pass", 0, commit="c0ffee"), found)).open
-    assert decided(history(night("pass", 0, strikes=STRIKES, commit="c0ffee"), found)).open
+    assert decided(history(night("pass", 0, strikes=REQUIRED_PASSES, commit="c0ffee"), found)).open
 
 
 def test_what_a_policy_or_an_override_says_holds() -> None:

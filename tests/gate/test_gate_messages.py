@@ -13,10 +13,10 @@ from life_model import FAST, MESH, ROUTES, SLOW
 from real_repository import PEOPLE, REFS, decision, imported_run, pushed, start, write
 
 from meshkit_chaos.campaign.ci_run import ci_run_url
-from meshkit_chaos.deliver.outbox import Outbox
-from meshkit_chaos.history.besides import besides
-from meshkit_chaos.history.model import Ask
+from meshkit_chaos.history.confounding_changes import describe_other_changes
+from meshkit_chaos.history.data_model import ResultQuery
 from meshkit_chaos.history.opening import open_history
+from meshkit_chaos.notify.outbox import Outbox
 
 GITHUB = {"GITHUB_SERVER_URL": "https://forge.invalid", "GITHUB_REPOSITORY": "team/alpha", "GITHUB_RUN_ID": "7"}
 NIGHTLY = 'nightly: {cron: "* * * * *", grace: 1s, subject: {trigger: nightly}}\n'
@@ -136,8 +136,8 @@ def test_a_changed_environment_is_a_setting_and_a_new_commit_is_not():
         pushed()
         imported_run()
     with open_history() as opened:
-        third, second, first = opened.results(Ask())
-    assert (bool(besides(first, second)), bool(besides(second, third))) == (False, True)
+        third, second, first = opened.results(ResultQuery())
+    assert (bool(describe_other_changes(first, second)), bool(describe_other_changes(second, third))) == (False, True)
 
 
 def test_after_a_broken_build_the_gate_does_not_say_to_run_it_again(golden):

@@ -10,8 +10,8 @@ from typing import Any
 import pytest
 
 from meshkit_chaos.errors import ChaosError
-from meshkit_chaos.gate.load import load_overrides
 from meshkit_chaos.gate.overrides_file import append
+from meshkit_chaos.gate.policy_loader import load_overrides
 
 WRITERS = 8
 

@@ -7,10 +7,10 @@ from pathlib import Path
 import pytest
 from gate_worlds import NOW, policy
 
-from meshkit_chaos.gate import decision, judging, waiving
-from meshkit_chaos.gate.load import load_policy
-from meshkit_chaos.gate.planted_world import like
-from meshkit_chaos.gate.planting import self_test
+from meshkit_chaos.gate import decision, override_validation, scenario_evaluation
+from meshkit_chaos.gate.policy_loader import load_policy
+from meshkit_chaos.gate.policy_selftest import run_self_test
+from meshkit_chaos.gate.selftest_history import name_matching_glob
 
 FULL = """version: 1
 environment_class: etcd-lab-*
@@ -30,7 +30,7 @@ GOOD = sorted((Path(__file__).parent / "good").glob("*-gate.yaml"))
 
 def test_nothing_that_is_planted_opens() -> None:
     """A policy with everything in it opens for good evidence and for none of the planted kinds."""
-    test = self_test(policy(FULL), now=NOW)
+    test = run_self_test(policy(FULL), now=NOW)
     assert test.control.open, test.control
     assert test.opened == ()
     situations = {one.situation for one in test.planted}
@@ -55,14 +55,14 @@ def test_good_policies_stand_the_test(file: Path) -> None:
     """The good policies of the documents' tests open for the control and for nothing else."""
     value = load_policy(file.read_bytes(), path=file.name).value
     assert value is not None
-    test = self_test(value, now=NOW)
+    test = run_self_test(value, now=NOW)
     assert test.control.open, test.control.items
     assert test.opened == ()
 
 
 def test_a_gate_that_only_reports_cannot_be_tested() -> None:
     """In shadow nothing opens, so that nothing planted opens proves nothing: there is no result."""
-    test = self_test(policy("version: 1\nrequirements:\n  - {id: a, scenarios: [x], mode: shadow}\n"), now=NOW)
+    test = run_self_test(policy("version: 1\nrequirements:\n  - {id: a, scenarios: [x], mode: shadow}\n"), now=NOW)
     assert not test.control.open
     assert test.planted == ()
 
@@ -77,36 +77,36 @@ def always(*_: object, **__: object) -> bool:
 
 def test_a_gate_without_freshness_is_found_out(monkeypatch: pytest.MonkeyPatch) -> None:
     """If staleness were not looked at, the planted stale result would open, and the self-test says so."""
-    monkeypatch.setattr(judging, "_fresh", always)
-    assert {one.situation for one in self_test(policy(FULL), now=NOW).opened} >= {"stale", "dated in the future"}
+    monkeypatch.setattr(scenario_evaluation, "_is_fresh", always)
+    assert {one.situation for one in run_self_test(policy(FULL), now=NOW).opened} >= {"stale", "dated in the future"}
 
 
 def test_a_gate_that_forgives_is_found_out(monkeypatch: pytest.MonkeyPatch) -> None:
     """If a later success erased a failure, the planted one that was tried again would open."""
-    monkeypatch.setattr(judging, "_failed", never)
-    assert "failed first, then passed on a retry" in {one.situation for one in self_test(policy(), now=NOW).opened}
+    monkeypatch.setattr(scenario_evaluation, "_check_failures", never)
+    assert "failed first, then passed on a retry" in {one.situation for one in run_self_test(policy(), now=NOW).opened}
 
 
 def test_a_gate_that_takes_any_override_is_found_out(monkeypatch: pytest.MonkeyPatch) -> None:
     """If overrides were used as they are, the planted bad ones would open."""
-    monkeypatch.setattr("meshkit_chaos.gate.decide.refusal", never)
-    opened = {one.situation for one in self_test(policy(), now=NOW).opened}
+    monkeypatch.setattr("meshkit_chaos.gate.policy_evaluation.refusal", never)
+    opened = {one.situation for one in run_self_test(policy(), now=NOW).opened}
     assert {"failed, and an override expired", "failed, and an override approved by its author"} <= opened
-    monkeypatch.setattr("meshkit_chaos.gate.decide.accepts", never)
+    monkeypatch.setattr("meshkit_chaos.gate.policy_evaluation.accepts", never)
     assert "failed, and an override that accepts less than was measured" in {
-        one.situation for one in self_test(policy(), now=NOW).opened
+        one.situation for one in run_self_test(policy(), now=NOW).opened
     }
-    assert waiving.accepts is not never
+    assert override_validation.check_results_accepted is not never
 
 
 def test_a_gate_that_takes_anything_for_good_is_found_out(monkeypatch: pytest.MonkeyPatch) -> None:
     """If every code were good, everything planted would open."""
-    monkeypatch.setattr("meshkit_chaos.gate.decision.GOOD", frozenset(decision.Code.__args__))
-    test = self_test(policy(), now=NOW)
+    monkeypatch.setattr("meshkit_chaos.gate.decision.GOOD", frozenset(decision.ItemCode.__args__))
+    test = run_self_test(policy(), now=NOW)
     assert {one.scenario for one in test.planted} - {""} == {one.scenario for one in test.opened} - {""}
 
 
 @pytest.mark.parametrize(("pattern", "name"), [("*", "w"), ("leader-*", "leader-w"), ("[ab]?-*-*", "ax-w-"), ("x", "x")])
 def test_a_glob_is_given_a_name_that_fits(pattern: str, name: str) -> None:
     """Planted scenarios bear names that the policy selects."""
-    assert like(pattern, "w") == name
+    assert name_matching_glob(pattern, "w") == name

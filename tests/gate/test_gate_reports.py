@@ -14,11 +14,11 @@ from jsonschema import Draft202012Validator
 from msgspec import structs
 from test_gate_law import ACCEPT
 
-from meshkit_chaos.gate.decision import Code, Decision, Item, OverrideUse, Sighting
-from meshkit_chaos.gate.subject import Subject
+from meshkit_chaos.gate.decision import Decision, Item, ItemCode, OverrideUse, Sighting
+from meshkit_chaos.gate.release_candidate import Subject
 from meshkit_chaos.report.gate_json import decision_json, decision_schema
 from meshkit_chaos.report.gate_junit import decision_junit
-from meshkit_chaos.report.gate_markdown import SMALLEST_BUDGET, decision_markdown
+from meshkit_chaos.report.gate_markdown import MIN_BUDGET, decision_markdown
 from meshkit_chaos.report.gate_text import decision_text
 
 TWO = policy(
@@ -37,7 +37,7 @@ BLOCKED = decided(
 OPEN = decided(history(result("fail")), file=overrides(ACCEPT % "{within: 9s}"))
 NASTY = "</td>|<script>x</script> `a` [b](c)\n\x1b[31m@team #1 \u202e"
 TEXTS = st.text(max_size=40) | st.just(NASTY)
-CODES = st.sampled_from(Code.__args__)
+CODES = st.sampled_from(ItemCode.__args__)
 
 
 @st.composite
@@ -131,7 +131,7 @@ def test_markdown_keeps_its_budget() -> None:
     item = structs.replace(BLOCKED.items[0], sentence="é|" * 400)
     good = structs.replace(item, code="passed")
     many = structs.replace(BLOCKED, items=(*(good for _ in range(9_000)), *(item for _ in range(1_000))))
-    for budget in (SMALLEST_BUDGET, 100_000, 1_000_000):
+    for budget in (MIN_BUDGET, 100_000, 1_000_000):
         page = decision_markdown(many, budget=budget)
         assert len(page.encode()) <= budget
         assert "omitted to fit the size limit" in page

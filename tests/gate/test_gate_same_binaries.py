@@ -8,12 +8,12 @@ from life_model import SCENARIO, SCENARIOS
 from life_oracle import Scenario
 from msgspec import structs
 
-from meshkit_chaos.gate.decide import decide
-from meshkit_chaos.gate.evidence import gather
-from meshkit_chaos.gate.same_build import with_same_builds
-from meshkit_chaos.gate.scenario_files import Defined, ScenarioFiles
-from meshkit_chaos.gate.standing import Forms
-from meshkit_chaos.history.model import Recorded
+from meshkit_chaos.gate.evidence import gather_evidence
+from meshkit_chaos.gate.identical_builds import add_identical_build_failures
+from meshkit_chaos.gate.policy_evaluation import decide
+from meshkit_chaos.gate.relaxed_scenarios import ScenarioSources
+from meshkit_chaos.gate.scenario_files import DefinedScenario, ScenarioFiles
+from meshkit_chaos.history.data_model import RecordedScenarios
 from meshkit_chaos.scenario.load import load_environment, load_scenarios
 
 ENVIRONMENT = "version: 1\nname: lab\nkind: process\nmembers: {count: 1, name: node}\ncommand: ['%s']\n"
@@ -25,7 +25,7 @@ def is_open(*, required=FAILED, program="/opt/meshd", changed=(), dependencies=(
     """Another commit took 8 s against a limit of 5 s. The build passed."""
     old, new = (load_scenarios(text.encode(), path="s.yaml").value.scenarios[0] for text in (FAILED, required))
     records = {
-        invocation: Recorded(
+        invocation: RecordedScenarios(
             file="s.yaml",
             scenarios={form.id: form},
             environments={form.id: load_environment((ENVIRONMENT % program + more).encode(), path="lab.yaml").value},
@@ -33,10 +33,12 @@ def is_open(*, required=FAILED, program="/opt/meshd", changed=(), dependencies=(
         for invocation, form, more in zip(("old", "new"), (old, new), dependencies, strict=True)
     }
     reader = history(result("fail", commit="002471e", hours=30, invocation="old"), result("pass", hours=1, invocation="new"))
-    files = ScenarioFiles(where="main", defined=(Defined(scenario=new, file="s.yaml", commit="1" * 40),))
-    evidence = structs.replace(gather(reader, policy(), SUBJECT, now=NOW, files=files), held_to_git=held_to_git)
-    forms = Forms(records.get, changed_files=lambda _one, _other: changed)
-    return decide(policy(), with_same_builds(evidence, reader, policy(), SUBJECT, forms), subject=SUBJECT, now=NOW).open
+    files = ScenarioFiles(where="main", defined=(DefinedScenario(scenario=new, file="s.yaml", commit="1" * 40),))
+    evidence = structs.replace(gather_evidence(reader, policy(), SUBJECT, now=NOW, files=files), held_to_git=held_to_git)
+    forms = ScenarioSources(records.get, changed_files=lambda _one, _other: changed)
+    return decide(
+        policy(), add_identical_build_failures(evidence, reader, policy(), SUBJECT, forms), subject=SUBJECT, now=NOW
+    ).open
 
 
 @pytest.mark.parametrize(

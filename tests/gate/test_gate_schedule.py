@@ -10,11 +10,11 @@ import pytest
 from gate_worlds import HOUR, NOW, decided, history, one_run, policy, result
 from msgspec import structs
 
-from meshkit_chaos.gate.grammar import instant_ns
-from meshkit_chaos.gate.load import load_policy
+from meshkit_chaos.gate.file_grammar import parse_instant_ns
+from meshkit_chaos.gate.nightly_schedule import last_due_time
 from meshkit_chaos.gate.policy import Nightly
-from meshkit_chaos.gate.schedule import expected
-from meshkit_chaos.history.model import PastObjective, PastRun, PastScenario
+from meshkit_chaos.gate.policy_loader import load_policy
+from meshkit_chaos.history.data_model import PastObjective, PastRun, PastScenario
 from meshkit_chaos.slo import Duration
 
 NIGHTLY = Nightly(cron="0 2 * * *", timezone="Europe/Berlin", grace=Duration.parse("6h"), subject={})
@@ -32,7 +32,7 @@ NIGHTLY = Nightly(cron="0 2 * * *", timezone="Europe/Berlin", grace=Duration.par
 )
 def test_the_last_one_whose_grace_is_over_is_expected(now: str, last: str) -> None:
     """The schedule is in its own zone; one that may still come is not expected yet."""
-    assert expected(NIGHTLY, now=instant_ns(now)) == instant_ns(last)
+    assert last_due_time(NIGHTLY, now=parse_instant_ns(now)) == parse_instant_ns(last)
 
 
 @pytest.fixture

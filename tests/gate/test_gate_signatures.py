@@ -11,11 +11,11 @@ from gate_worlds import decided, history, overrides, result
 from msgspec import structs
 from test_gate_law import ACCEPT
 
-from meshkit_chaos.gate.decide import decide
 from meshkit_chaos.gate.decision import Decision
-from meshkit_chaos.gate.evidence import gather
-from meshkit_chaos.gate.overrides import NAMESPACE, Overrides, Proof
-from meshkit_chaos.gate.signatures import check_signatures
+from meshkit_chaos.gate.evidence import gather_evidence
+from meshkit_chaos.gate.override_signatures import check_signatures
+from meshkit_chaos.gate.overrides import SIGNATURE_NAMESPACE, Overrides, Proof
+from meshkit_chaos.gate.policy_evaluation import decide
 
 pytestmark = pytest.mark.skipif(shutil.which("ssh-keygen") is None, reason="ssh-keygen (OpenSSH) is not installed")
 FAIR = overrides(ACCEPT % "{within: 9s}")
@@ -31,7 +31,7 @@ def signers(tmp_path: Path) -> Path:
     return allowed
 
 
-def signed(folder: Path, by: str, *, namespace: str = NAMESPACE, accept: str = "{within: 9s}") -> Overrides:
+def signed(folder: Path, by: str, *, namespace: str = SIGNATURE_NAMESPACE, accept: str = "{within: 9s}") -> Overrides:
     """The fair override, signed; ``accept``: what it said when it was signed."""
     statement = overrides(ACCEPT % accept).entries[0].statement()
     done = subprocess.run(
@@ -44,7 +44,7 @@ def signed(folder: Path, by: str, *, namespace: str = NAMESPACE, accept: str = "
 def decision(file: Overrides, allowed: Path) -> Decision:
     from gate_worlds import NOW, SUBJECT, policy  # noqa: PLC0415  # as values of one call
 
-    evidence = gather(history(result("fail")), policy(), SUBJECT, now=NOW)
+    evidence = gather_evidence(history(result("fail")), policy(), SUBJECT, now=NOW)
     checked = check_signatures(file.entries, allowed)
     return decide(policy(), evidence, subject=SUBJECT, now=NOW, overrides=file, checked=checked)
 

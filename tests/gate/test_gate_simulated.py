@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 from gate_worlds import COMMIT_POLICY, decided, history, invocation, one_run, policy, result
 
-from meshkit_chaos.history.memory import MemoryHistory
-from meshkit_chaos.history.model import PastScenario
+from meshkit_chaos.history.data_model import PastScenario
+from meshkit_chaos.history.in_memory import MemoryHistory
 from meshkit_chaos.judge.verdict import VerdictName
 
 ACCEPTED = COMMIT_POLICY + b"simulated: accepted\n"

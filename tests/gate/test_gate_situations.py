@@ -11,8 +11,8 @@ from gate_worlds import HOUR, NOW, decided, invocation, one_run, overrides, poli
 from msgspec import structs
 
 from meshkit_chaos.gate.overrides import Overrides
-from meshkit_chaos.history.memory import MemoryHistory
-from meshkit_chaos.history.model import PastInvocation, PastScenario
+from meshkit_chaos.history.data_model import PastInvocation, PastScenario
+from meshkit_chaos.history.in_memory import MemoryHistory
 from meshkit_chaos.judge.verdict import VerdictName
 
 TABLE = Path(__file__).with_name("situations.txt")

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 from gate_worlds import SUBJECT, decided, history, one_run, policy, result
 
-from meshkit_chaos.gate.subject import Subject
+from meshkit_chaos.gate.release_candidate import Subject
 
 BY_DIGEST = policy("version: 1\nrequirements:\n  - {id: a, scenarios: [leader-killed]}\n")
 IN_CLASS = policy(

@@ -7,12 +7,12 @@ from gate_worlds import NOW, SUBJECT, decided, history, one_run, overrides, poli
 from msgspec import structs
 from test_gate_comparing import FAST, POLICY, about, new, release
 
-from meshkit_chaos.gate.backtest import backtest
-from meshkit_chaos.gate.decide import decide
-from meshkit_chaos.gate.demands import Eased, Easing
-from meshkit_chaos.gate.evidence import FAILURES, gather
-from meshkit_chaos.gate.planting import self_test
-from meshkit_chaos.history.model import PastScenario
+from meshkit_chaos.gate.backtest import run_backtest
+from meshkit_chaos.gate.evidence import MAX_FAILURES, gather_evidence
+from meshkit_chaos.gate.policy_evaluation import decide
+from meshkit_chaos.gate.policy_selftest import run_self_test
+from meshkit_chaos.gate.scenario_strictness import Relaxation, RelaxedScenario
+from meshkit_chaos.history.data_model import PastScenario
 
 BOTH = "version: 1\nmatch: commit\nrequirements: [{id: all, scenarios: [leader-killed], clusters: [eu, us]}]\n"
 COMPARING = policy((POLICY % "closed").replace("regression: on", "regression: on, clusters: [ap, eu, us]"))
@@ -87,7 +87,7 @@ def test_an_override_for_one_cluster_accepts_no_failure_of_another(golden) -> No
 def test_a_backtest_decides_once_for_all_clusters_of_a_night() -> None:
     """That the second cluster had not run when the first one did would have blocked no release."""
     nights = [at(name, result("pass", hours=day + late)) for day in (0, 24) for name, late in (("eu", 2.1), ("us", 2))]
-    found = backtest(history(*nights), policy(BOTH), since=None, before=None)
+    found = run_backtest(history(*nights), policy(BOTH), since=None, before=None)
     assert [(one.subject["cluster"], one.decision.open) for one in found.replayed] == [("us", True), ("us", True)]
 
 
@@ -97,7 +97,7 @@ def test_a_nightly_is_expected_from_each_cluster_that_it_names(golden) -> None:
     decision = decided(history(at("eu", result("pass", hours=30)), at("us", result("pass"))), rules)
     assert decision.sentence == golden
     assert decided(history(at("eu", result("pass")), at("us", result("pass"))), rules).open
-    tried = self_test(rules, now=NOW)
+    tried = run_self_test(rules, now=NOW)
     assert (tried.control.open, tried.opened) == (True, ())
 
 
@@ -105,8 +105,8 @@ def test_a_nightly_is_expected_from_each_cluster_that_it_names(golden) -> None:
 def test_an_override_bounds_what_passed_by_a_raised_limit(ms: int, refusal: str) -> None:
     """It accepts 9 s for the cluster that failed, and no more for the one that asked less of itself."""
     rules, file = policy(BOTH), overrides(FOR_EU.replace(", cluster: eu", ""))
-    evidence = gather(history(at("eu", result("fail")), at("us", new(ms))), rules, SUBJECT, now=NOW)
-    raised = Eased(than="on main", easings=(Easing(sentence="5 s → 50 s", objective="converge-one-leader"),))
+    evidence = gather_evidence(history(at("eu", result("fail")), at("us", new(ms))), rules, SUBJECT, now=NOW)
+    raised = RelaxedScenario(than="on main", easings=(Relaxation(sentence="5 s → 50 s", objective="converge-one-leader"),))
     decision = decide(
         rules, structs.replace(evidence, eased={"leader-killed": raised}), subject=SUBJECT, now=NOW, overrides=file
     )
@@ -116,7 +116,7 @@ def test_an_override_bounds_what_passed_by_a_raised_limit(ms: int, refusal: str)
 def test_bad_nights_of_many_clusters_bury_no_failure_of_these_bytes() -> None:
     """It is three weeks old, and they passed when they were tried again."""
     other = (one_run("fail", binaries={"node-1": "bbb"}),)
-    since = [at("us", result("fail", hours=50 + hour, commit="other", runs=other)) for hour in range(FAILURES)]
+    since = [at("us", result("fail", hours=50 + hour, commit="other", runs=other)) for hour in range(MAX_FAILURES)]
     past = history(
         at("eu", result("fail", hours=500, commit="old")), *since, at("eu", result("pass")), at("us", result("pass"))
     )

@@ -10,7 +10,7 @@ from types import ModuleType
 
 import pytest
 
-from meshkit_chaos.judge.repeats import blame
+from meshkit_chaos.judge.repeat_decision import failure_probability
 from meshkit_chaos.scenario.model import Repeats
 
 ROOT = Path(__file__).parents[2]
@@ -64,7 +64,7 @@ def test_a_few_meshes_say_the_same(rates: ModuleType) -> None:
     assert int(rates.needed_cell([spread[0.2]])) <= 12
     plan = Repeats(up_to=3, fail_at=1)
     once, often = (rates.blamed(plan, 0.5, 8, window, count=200) for window in (0, 10))
-    assert once < 0.65 < blame(plan, 0.5) - 0.1 < often
+    assert once < 0.65 < failure_probability(plan, 0.5) - 0.1 < often
     alarms = {one.name: rates.false_alarms(one, 5, count=60) for one in rates.COMPARISONS}
     assert [rate > 0.1 for rate in alarms.values()] == [False, True, False, False]
 

@@ -17,10 +17,10 @@ from truth_cases import MEMBERS, RULE
 from truth_system import TrueSystem, end_of
 
 from meshkit_chaos.clock import Clock
-from meshkit_chaos.measure.connecting import Connection
-from meshkit_chaos.measure.exchange import Exchange
-from meshkit_chaos.measure.source import Fetched, Introduction, RawSeries, SourceApi, SourceWindow
-from meshkit_chaos.promql.series import Labels, labels_of
+from meshkit_chaos.measure.server_connection import ServerConnection
+from meshkit_chaos.measure.server_session import ServerSession
+from meshkit_chaos.measure.source_api import FetchResult, RawSeries, ServerInfo, SourceApi, SourceWindow
+from meshkit_chaos.promql.series import Labels, make_labels
 
 _MS = 10**6
 _LOOKBACK = 300
@@ -38,16 +38,16 @@ class TruePrometheus:
         self._rule_offset = round(rng.random() * system.case.rule_every, 3)
         self._ahead = clock.wall_ns() - clock.monotonic_ns()
 
-    async def introduce(self) -> Introduction:
-        return Introduction(version="3.0.0", range_boundaries="left-open")
+    async def fetch_info(self) -> ServerInfo:
+        return ServerInfo(version="3.0.0", range_boundaries="left-open")
 
     async def now(self) -> int:
         return self._clock.wall_ns() // _MS * _MS
 
-    async def metric_names(self) -> tuple[str, ...]:
+    async def fetch_metric_names(self) -> tuple[str, ...]:
         return ()
 
-    async def raw(self, selector: str, window: SourceWindow) -> Fetched:
+    async def raw(self, selector: str, window: SourceWindow) -> FetchResult:
         system = self._system
         for kind, name in product(("hung-relay", "server-stall"), MEMBERS):
             for _, end in system.troubles(kind, name, system.now()):
@@ -55,8 +55,8 @@ class TruePrometheus:
         series: dict[Labels, list[tuple[int, float]]] = {}
         for metric, labels, instant, value in self._samples(*((at - self._ahead) / 1e9 for at in (window.start, window.end))):
             if re.search(rf"(?<![\w:]){metric}(?![\w:])", selector):
-                series.setdefault(labels_of(metric, labels), []).append((round(instant * 1000) * _MS + self._ahead, value))
-        return Fetched(series=tuple(RawSeries(labels, *zip(*samples, strict=True)) for labels, samples in series.items()))
+                series.setdefault(make_labels(metric, labels), []).append((round(instant * 1000) * _MS + self._ahead, value))
+        return FetchResult(series=tuple(RawSeries(labels, *zip(*samples, strict=True)) for labels, samples in series.items()))
 
     def _samples(self, start: float, end: float) -> Iterator[tuple[str, dict[str, str], float, float]]:
         case = self._system.case
@@ -99,10 +99,10 @@ class TruePrometheus:
 
 
 @dataclass(frozen=True, kw_only=True)
-class TrueConnection(Connection):
+class TrueConnection(ServerConnection):
     """The product's reader of a Prometheus, without HTTP in between."""
 
     server: TruePrometheus
 
-    def _api(self, exchange: Exchange) -> SourceApi:
+    def _create_api(self, session: ServerSession) -> SourceApi:
         return self.server

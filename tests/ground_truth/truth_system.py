@@ -17,13 +17,13 @@ from truth_cases import MEMBERS, NEEDS, Case, Trouble, TroubleKind
 from truth_oracle import Injection, Span, fewer_than, merged, overlap
 
 from meshkit_chaos.environments.checks import run_check
-from meshkit_chaos.environments.kinds.simulated.answers import response_of
-from meshkit_chaos.environments.kinds.simulated.handing import HandingClient
+from meshkit_chaos.environments.kinds.simulated.http_client import SimulatedHttpClient
+from meshkit_chaos.environments.kinds.simulated.http_responses import cached_response
 from meshkit_chaos.environments.templates import render_check
 from meshkit_chaos.environments.virtual_time import VirtualTimeLoop
 from meshkit_chaos.faults import Kill, LeverCall, MemberState, Pause, Resume, Start, Stop
 from meshkit_chaos.journal import events as ev
-from meshkit_chaos.network.stopwatch import instrument_time, through_relay
+from meshkit_chaos.network.request_stopwatch import pause_stopwatch, register_relay
 from meshkit_chaos.slo import Check, CheckResult, Duration
 
 LEVER_TIME = 0.002
@@ -62,7 +62,7 @@ class TrueSystem:
     def __init__(self, case: Case, loop: VirtualTimeLoop) -> None:
         self.case, self._loop, self.now = case, loop, loop.time
         self.members_by_name = {name: _Member() for name in MEMBERS}
-        self._client = HandingClient(self._answer)
+        self._client = SimulatedHttpClient(self._answer)
         self._times: dict[str, dict[str, float]] = {}
         self._acting: dict[str, tuple[str, str]] = {}
         self._troubles: list[tuple[Trouble, Span]] = []
@@ -167,9 +167,9 @@ class TrueSystem:
             raise httpx2.ConnectError("connection refused")
         if path == "/metrics":
             text = "".join(f"{metric} {value}\n" for metric, value in self.page(name, instant).items())
-            answer = response_of(200, "text/plain; version=0.0.4", text.encode())
+            answer = cached_response(200, "text/plain; version=0.0.4", text.encode())
         else:
-            answer = response_of(200 if end_of(member.failing, instant) is None else 503, "", b"")
+            answer = cached_response(200 if end_of(member.failing, instant) is None else 503, "", b"")
         await asyncio.sleep(self.case.latency - before)
         return answer
 
@@ -183,10 +183,10 @@ class TrueSystem:
         if self.misses_scrape(name, self.now()):
             raise httpx2.ConnectError("connection reset")
         for trouble, end in self.troubles("slow-lookup", name, self.now()):
-            with instrument_time("the address lookup"):
+            with pause_stopwatch("the address lookup"):
                 await asyncio.sleep(trouble.size if trouble.size < 1.2 * self.case.timeout else end - self.now())
         if any(trouble.kind == "hung-relay" for trouble in self.case.troubles):
-            through_relay(f"the port-forward to {name}", pass_relay)
+            register_relay(f"the port-forward to {name}", pass_relay)
             await pass_relay()
 
     def misses_scrape(self, name: str, instant: float) -> bool:

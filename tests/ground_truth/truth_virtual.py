@@ -19,16 +19,16 @@ from truth_laws import LEAST_DECIDED, Result, Tally, truth_of
 from truth_prometheus import TrueConnection, TruePrometheus
 from truth_system import LEVER_TIME, TrueSystem
 
-from meshkit_chaos.environments.virtual_time import VirtualClock, VirtualTimeLoop, run_virtually
-from meshkit_chaos.journal.reading import read_record
+from meshkit_chaos.environments.virtual_time import VirtualClock, VirtualTimeLoop, run_in_virtual_time
+from meshkit_chaos.journal.record_reader import read_record
+from meshkit_chaos.json_codec import to_plain_data
 from meshkit_chaos.judge.judge import judge
 from meshkit_chaos.measure.sampler import Sampler
 from meshkit_chaos.plan import Plan, capabilities_of, make_plan
-from meshkit_chaos.run.runner import Order, run_once
+from meshkit_chaos.run.runner import RunRequest, run_once
 from meshkit_chaos.scenario.environment import EnvironmentDescription
 from meshkit_chaos.scenario.load import load_environment, load_scenarios
 from meshkit_chaos.slo import Duration
-from meshkit_chaos.slo.codec import builtins
 
 _MEMORY = "/dev/shm" if Path("/dev/shm").is_dir() else None  # a run syncs its journal a dozen times
 
@@ -71,7 +71,7 @@ def run_case(case: Case, plan: Plan) -> Result:
     metrics = plan.environment.metrics
     prometheus = metrics.external and TrueConnection(
         external=metrics.external,
-        values={name: name for name in MEMBERS},
+        label_values={name: name for name in MEMBERS},
         folder=Path(),
         clock=clock,
         server=TruePrometheus(system, clock),
@@ -91,7 +91,7 @@ def run_case(case: Case, plan: Plan) -> Result:
         )
 
     with tempfile.TemporaryDirectory(dir=_MEMORY) as temporary:
-        order = Order(
+        order = RunRequest(
             run=system.marker,
             plan=plan,
             folder=Path(temporary) / "run",
@@ -107,8 +107,8 @@ def run_case(case: Case, plan: Plan) -> Result:
             watched=False,
             flush_every_s=3600,
         )
-        run_virtually(loop, run_once(order, clock))
-        verdict = builtins(judge(read_record(order.folder)))
+        run_in_virtual_time(loop, run_once(order, clock))
+        verdict = to_plain_data(judge(read_record(order.folder)))
         journal = [json.loads(line) for line in (order.folder / "journal.jsonl").read_bytes().splitlines()]
     truth = truth_of(case, outages=system.outages, injections=system.injections, journal=journal, slack=LEVER_TIME)
     return Result(case=case, verdict=verdict, truth=truth)

@@ -7,7 +7,7 @@ import subprocess
 import sys
 from pathlib import Path
 
-for room in ("run", "deliver", "gate", "judge"):
+for room in ("run", "notify", "gate", "judge"):
     sys.path.insert(0, str(Path(__file__).parents[1] / room))
 
 

@@ -16,7 +16,7 @@ from pathlib import Path
 
 from meshkit_chaos.campaign.results import read_results
 from meshkit_chaos.clock import SystemClock
-from meshkit_chaos.history.places import open_place
+from meshkit_chaos.history.locations import open_history_at
 
 
 def prepare(folder: Path, count: int) -> list[Path]:
@@ -49,8 +49,8 @@ def kill(process: subprocess.Popen[bytes]) -> None:
 
 def main(location: str, artifacts: str, threads: str, *outs: str) -> None:
     def take_in(out: str) -> None:
-        with open_place(location, SystemClock(), artifacts=artifacts, make=True) as history:
-            sys.stdout.write(history.add(Path(out)).how + "\n")
+        with open_history_at(location, SystemClock(), artifacts=artifacts, create=True) as history:
+            sys.stdout.write(history.add(Path(out)).status + "\n")
             sys.stdout.flush()
 
     read_results(Path(outs[0]))  # msgspec builds its types on first use, and crashes where two threads do that at once

@@ -9,9 +9,9 @@ from crowd import kill, prepare, writer
 from history_builder import everything
 
 from meshkit_chaos.clock import SystemClock
-from meshkit_chaos.history.checking import verify
-from meshkit_chaos.history.leases import Leases
-from meshkit_chaos.history.places import open_place
+from meshkit_chaos.history.environment_leases import Leases
+from meshkit_chaos.history.integrity_check import verify_history
+from meshkit_chaos.history.locations import open_history_at
 from meshkit_chaos.slo import Duration
 
 PROCESSES, THREADS = 8, 25
@@ -28,12 +28,12 @@ def nothing_lost_nothing_doubled(location: str, folder: Path) -> None:
         assert (process.returncode, error) == (0, b""), (process.returncode, error.decode())
         said += out.decode().split()
     assert sorted(said) == ["known"] * len(outs) + ["new"] * len(outs)
-    with open_place(location, SystemClock(), artifacts=str(folder / "artifacts")) as history:
+    with open_history_at(location, SystemClock(), artifacts=str(folder / "artifacts")) as history:
         assert len(history.invocations()) == len(outs)
         results = everything(history)
         assert len(results) == len({one.invocation for one in results}) == len(outs)
         assert all(len(one.runs) == 1 and len(one.runs[0].objectives) == 1 for one in results)
-        assert verify(history).problems == ()
+        assert verify_history(history).problems == ()
 
 
 def killed_writers_leave_nothing_half(location: str, folder: Path, *, kills: int) -> None:
@@ -46,13 +46,13 @@ def killed_writers_leave_nothing_half(location: str, folder: Path, *, kills: int
         for _ in range(chance.randint(1, 4)):
             process.stdout.readline()
         kill(process)
-        with open_place(location, SystemClock(), artifacts=str(folder / "artifacts")) as history:
-            whole = [why for _, why in verify(history).problems if "missing from the index" not in why]
+        with open_history_at(location, SystemClock(), artifacts=str(folder / "artifacts")) as history:
+            whole = [why for _, why in verify_history(history).problems if "missing from the index" not in why]
             assert whole == [], "what is in the index is whole; a bundle that was not entered yet is no harm"
-    with open_place(location, SystemClock(), artifacts=str(folder / "artifacts")) as history:
+    with open_history_at(location, SystemClock(), artifacts=str(folder / "artifacts")) as history:
         for out in outs:
             history.add(out)
-        assert verify(history).problems == ()
+        assert verify_history(history).problems == ()
         assert len(history.invocations()) == len(outs)
 
 
@@ -64,7 +64,7 @@ def one_holder_at_a_time(location: str, folder: Path) -> None:
     inside, tokens = Lock(), list[int]()
 
     def life(number: int) -> None:
-        with open_place(location, SystemClock(), artifacts=str(folder), make=True) as history:
+        with open_history_at(location, SystemClock(), artifacts=str(folder), create=True) as history:
             leases = Leases(history.database)
             for _ in range(5):
                 lease = leases.take("lab", holder=str(number), lasting=Duration.parse("5m"))

@@ -16,11 +16,11 @@ from pathlib import Path
 from virtual_runs import document, invoke, scenario_text
 
 from meshkit_chaos.clock import Clock, ManualClock, ulid
-from meshkit_chaos.history.bundles import collect, spread
+from meshkit_chaos.history.data_model import PastScenario, ResultQuery
 from meshkit_chaos.history.database import open_sqlite
+from meshkit_chaos.history.evidence_bundles import collect_evidence, write_evidence
 from meshkit_chaos.history.file_store import FolderStore
-from meshkit_chaos.history.index import History
-from meshkit_chaos.history.model import Ask, PastScenario
+from meshkit_chaos.history.repository import History
 
 Evidence = dict[str, bytes]
 JOURNAL = "runs/leader-killed/001/journal.jsonl"
@@ -41,7 +41,7 @@ SPREAD = document(scenario_text(more="spread: 10s\nrepeats: {up_to: 3, fail_at: 
 def _ran(text: str) -> tuple[tuple[str, bytes], ...]:
     with tempfile.TemporaryDirectory() as folder:
         invoke(Path(folder) / "out", text)
-        return tuple(collect(Path(folder) / "out").items())
+        return tuple(collect_evidence(Path(folder) / "out").items())
 
 
 def evidence_of(text: str | None = None) -> Evidence:
@@ -84,7 +84,7 @@ def _announced(evidence: Mapping[str, bytes]) -> bytes:
 
 def written(evidence: Mapping[str, bytes], folder: Path) -> Path:
     """Evidence as a results folder."""
-    spread(evidence, folder)
+    write_evidence(evidence, folder)
     return folder
 
 
@@ -108,4 +108,4 @@ def opened(folder: Path, *, clock: Clock | None = None) -> Iterator[History]:
 
 
 def everything(history: History) -> tuple[PastScenario, ...]:
-    return history.results(Ask(invalidated=True))
+    return history.results(ResultQuery(invalidated=True))

@@ -11,7 +11,7 @@ from pathlib import Path
 
 from history_builder import JOURNAL, Evidence, evidence_of, written
 
-from meshkit_chaos.slo.codec import encode
+from meshkit_chaos.json_codec import encode
 
 RUN = JOURNAL.removesuffix("/journal.jsonl")
 

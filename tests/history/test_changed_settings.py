@@ -6,7 +6,7 @@ import pytest
 from msgspec import structs
 from staged_run import Staged
 
-from meshkit_chaos.history.deriving import plan_digest
+from meshkit_chaos.history.result_conversion import plan_digest
 from meshkit_chaos.scenario.environment import BinaryDescription
 
 

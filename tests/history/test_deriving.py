@@ -10,9 +10,9 @@ from msgspec import structs
 from virtual_runs import document, invoke, scenario_text
 
 from meshkit_chaos.campaign.results import read_results
-from meshkit_chaos.history.deriving import past, plan_digest
-from meshkit_chaos.history.model import PastScenario
-from meshkit_chaos.journal.reading import read_record
+from meshkit_chaos.history.data_model import PastScenario
+from meshkit_chaos.history.result_conversion import plan_digest, to_history_values
+from meshkit_chaos.journal.record_reader import read_record
 
 TWO = document(
     scenario_text(more="tags: [smoke]\nmodules: [leadership]"),
@@ -21,13 +21,13 @@ TWO = document(
 
 
 def by_id(folder: Path) -> dict[str, PastScenario]:
-    return {one.scenario: one for one in past(read_results(folder))[1]}
+    return {one.scenario: one for one in to_history_values(read_results(folder))[1]}
 
 
 def test_a_past_run_holds_what_a_gate_asks_for(tmp_path: Path) -> None:
     """Verdicts, times with their limits, instants, digests and class of every run are there."""
     invoke(tmp_path / "out", TWO)
-    invocation, scenarios = past(read_results(tmp_path / "out"))
+    invocation, scenarios = to_history_values(read_results(tmp_path / "out"))
     assert invocation.announced == ("leader-killed", "too-strict")
     assert invocation.verdict == "fail"
     good, bad = scenarios
@@ -83,4 +83,6 @@ def test_a_what_if_never_enters_history(tmp_path: Path) -> None:
     results = read_results(tmp_path / "out")
     asked = structs.replace(results.verdict, what_if=True)
     with pytest.raises(ValueError, match="what-if"):
-        past(type(results)(started=results.started, verdict=asked, records=results.records, folders=results.folders))
+        to_history_values(
+            type(results)(started=results.started, verdict=asked, records=results.records, folders=results.folders)
+        )

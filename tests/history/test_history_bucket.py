@@ -12,10 +12,10 @@ from history_builder import START, crashed, everything, evidence_of, opened, var
 
 from meshkit_chaos.clock import ManualClock
 from meshkit_chaos.errors import HistoryProblem
-from meshkit_chaos.history.bucket import BucketStore
-from meshkit_chaos.history.checking import verify
-from meshkit_chaos.history.places import open_place, opened_shelf
-from meshkit_chaos.history.travel import Transferred, pull, push
+from meshkit_chaos.history.integrity_check import verify_history
+from meshkit_chaos.history.locations import open_history_at, open_remote_store
+from meshkit_chaos.history.remote_sync import TransferReport, pull, push
+from meshkit_chaos.history.s3_store import BucketStore
 
 pytestmark = pytest.mark.slow
 
@@ -36,27 +36,27 @@ def remote(address: str, monkeypatch: pytest.MonkeyPatch, request: pytest.Fixtur
 
 def test_a_history_arrives_whole(remote: str, tmp_path: Path) -> None:
     """Pushed from one machine and pulled on another it says the same; a second time moves nothing."""
-    with opened(tmp_path / "here") as here, opened(tmp_path / "there") as there, opened_shelf(remote) as shelf:
-        assert pull(there, shelf) == Transferred(), "nothing is there yet"
+    with opened(tmp_path / "here") as here, opened(tmp_path / "there") as there, open_remote_store(remote) as shelf:
+        assert pull(there, shelf) == TransferReport(), "nothing is there yet"
         for number in range(3):
             here.add(written(variant(evidence_of(), number), tmp_path / f"out-{number}"))
         here.mark(everything(here)[0].runs[0].run, counts=False, reason="bad lab", by="jo")
-        assert push(here, shelf) == Transferred(invocations=3, marks=1)
-        assert push(here, shelf) == Transferred()
-        assert pull(there, shelf) == Transferred(invocations=3, marks=1)
+        assert push(here, shelf) == TransferReport(invocations=3, marks=1)
+        assert push(here, shelf) == TransferReport()
+        assert pull(there, shelf) == TransferReport(invocations=3, marks=1)
         assert everything(there) == everything(here)
 
 
 def test_artifacts_may_lie_in_a_bucket(remote: str, tmp_path: Path) -> None:
     """An index whose bundles lie in a bucket takes in, grows and is verified like any other."""
     whole = evidence_of()
-    with open_place(str(tmp_path / "h"), ManualClock(wall_ns=START), artifacts=remote, make=True) as history:
+    with open_history_at(str(tmp_path / "h"), ManualClock(wall_ns=START), artifacts=remote, create=True) as history:
         outs = [written(state, tmp_path / f"out-{number}") for number, state in enumerate((crashed(whole), whole))]
-        assert [history.add(out, documents=lambda _: {"verdict.json": b"{}"}).how for out in outs] == ["new", "grew"]
-        assert verify(history).problems == ()
+        assert [history.add(out, documents=lambda _: {"verdict.json": b"{}"}).status for out in outs] == ["new", "grew"]
+        assert verify_history(history).problems == ()
         assert not (tmp_path / "h" / "artifacts").exists()
         history.store.remove(next(iter(history.bundles().values())))
-        assert "cannot be read" in verify(history).problems[0][1]
+        assert "cannot be read" in verify_history(history).problems[0][1]
 
 
 def test_a_name_is_taken_once(remote: str) -> None:

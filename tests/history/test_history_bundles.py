@@ -16,10 +16,10 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from meshkit_chaos.errors import ChaosError, HistoryProblem
-from meshkit_chaos.history import bundles
-from meshkit_chaos.history.bundles import collect, pack, spread, unpack
-from meshkit_chaos.history.evidence import digest, goes_on, is_evidence
-from meshkit_chaos.history.index import derive
+from meshkit_chaos.history import evidence_bundles
+from meshkit_chaos.history.evidence_bundles import collect_evidence, pack_bundle, unpack_bundle, write_evidence
+from meshkit_chaos.history.evidence_files import digest, is_continuation, is_evidence
+from meshkit_chaos.history.repository import evaluate_evidence
 from thoroughness import examples
 
 ULID = "01KDVDNA006AZDBMR4JV1NWV0A"
@@ -83,25 +83,25 @@ def test_what_we_did_not_write_is_refused(case: str) -> None:
     """A bundle that our packing cannot have made is refused, although its digest fits its name."""
     name, data = named(HOSTILE[case])
     with pytest.raises(HistoryProblem, match="the bundle runs/2026"):
-        unpack(name, data)
+        unpack_bundle(name, data)
 
 
 def test_evidence_comes_back_as_it_was(tmp_path: Path) -> None:
     """Packing and unpacking gives the same evidence; spread out, the same results folder."""
     evidence = evidence_of()
-    name, data = pack(evidence, invocation=ULID, wall_ns=0)
-    assert unpack(name, data) == evidence
-    spread(evidence, tmp_path)
-    assert collect(tmp_path) == evidence
+    name, data = pack_bundle(evidence, invocation=ULID, wall_ns=0)
+    assert unpack_bundle(name, data) == evidence
+    write_evidence(evidence, tmp_path)
+    assert collect_evidence(tmp_path) == evidence
 
 
 def test_the_name_does_not_depend_on_who_compressed() -> None:
     """Another compressor gives other bytes and the same name."""
     evidence = evidence_of()
-    name, data = pack(evidence, invocation=ULID, wall_ns=0)
+    name, data = pack_bundle(evidence, invocation=ULID, wall_ns=0)
     tar = gzip.decompress(data)
     assert named(tar)[0].rpartition("/")[2] == name.rpartition("/")[2]
-    assert unpack(name, gzip.compress(tar, compresslevel=1)) == evidence
+    assert unpack_bundle(name, gzip.compress(tar, compresslevel=1)) == evidence
 
 
 SPOILT: dict[str, Callable[[bytes], bytes]] = {
@@ -116,31 +116,31 @@ SPOILT: dict[str, Callable[[bytes], bytes]] = {
 @pytest.mark.parametrize("case", SPOILT)
 def test_an_altered_bundle_is_refused(case: str) -> None:
     """One byte less, more or other, and nothing of it is used."""
-    name, data = pack(evidence_of(), invocation=ULID, wall_ns=0)
+    name, data = pack_bundle(evidence_of(), invocation=ULID, wall_ns=0)
     with pytest.raises(HistoryProblem):
-        unpack(name, SPOILT[case](data))
+        unpack_bundle(name, SPOILT[case](data))
 
 
 def test_a_bomb_is_refused_before_it_unfolds(monkeypatch: pytest.MonkeyPatch, golden) -> None:
     """Trap 26: a small file that unpacks to more than the limit is refused at the limit."""
-    monkeypatch.setattr(bundles, "LARGEST", 2**20)
-    monkeypatch.setattr(bundles, "MOST_FILES", 10)
+    monkeypatch.setattr(evidence_bundles, "MAX_EVIDENCE_BYTES", 2**20)
+    monkeypatch.setattr(evidence_bundles, "MAX_FILES", 10)
     tar = tar_of((LOG, bytes(2**22), as_it_is))
     with pytest.raises(HistoryProblem) as raised:
-        unpack(*named(tar))
+        unpack_bundle(*named(tar))
     assert str(raised.value) == golden
 
 
 def test_a_bundle_under_a_wrong_name_is_refused(tmp_path: Path) -> None:
     """The name's invocation and month must be those of the log inside."""
     evidence = evidence_of()
-    name, data = pack(evidence, invocation=ULID, wall_ns=0)
+    name, data = pack_bundle(evidence, invocation=ULID, wall_ns=0)
     with opened(tmp_path / "history") as history:
         with pytest.raises(HistoryProblem, match="its name should be"):
             history.add_bundle(name, data)
         for wrong in ("../x", "runs/2026/01/x.tar.gz", name.upper(), f"/{name}"):
             with pytest.raises(HistoryProblem, match="is not the name of a bundle"):
-                unpack(wrong, data)
+                unpack_bundle(wrong, data)
         assert not history.store.names()
 
 
@@ -150,7 +150,7 @@ def test_only_evidence_is_collected(tmp_path: Path) -> None:
     for name in ("verdict.json", "runs/leader-killed/001/logs/node-1.log", "runs/leader-killed/001/samples/notes"):
         (out / name).parent.mkdir(exist_ok=True)
         (out / name).write_text("x")
-    assert collect(out) == evidence_of()
+    assert collect_evidence(out) == evidence_of()
 
 
 NAMES = st.sampled_from([LOG, JOURNAL, "runs/a/001/journal.jsonl", f"runs/a/001/samples/{'0' * 32}"])
@@ -161,16 +161,16 @@ EVIDENCE = st.dictionaries(NAMES, st.binary(max_size=600), max_size=4)
 @given(EVIDENCE)
 def test_packing_is_lossless_for_any_content(evidence: dict[str, bytes]) -> None:
     """Whatever the files hold, they come back, and the same files give the same bytes."""
-    name, data = pack(evidence, invocation=ULID, wall_ns=0)
-    assert unpack(name, data) == evidence
-    assert pack(dict(reversed(evidence.items())), invocation=ULID, wall_ns=0) == (name, data)
+    name, data = pack_bundle(evidence, invocation=ULID, wall_ns=0)
+    assert unpack_bundle(name, data) == evidence
+    assert pack_bundle(dict(reversed(evidence.items())), invocation=ULID, wall_ns=0) == (name, data)
 
 
 @settings(deadline=None, max_examples=examples(300))
 @given(st.binary(max_size=2000), st.integers(0, 5000), st.integers(1, 255), st.booleans())
 def test_any_bytes_are_a_bundle_or_refused(junk: bytes, place: int, flip: int, refit: bool) -> None:
     """Junk, and a good bundle with one byte changed, never give anything but evidence or a HistoryProblem."""
-    _, data = pack({LOG: b"{}\n", JOURNAL: b"x" * 700}, invocation=ULID, wall_ns=0)
+    _, data = pack_bundle({LOG: b"{}\n", JOURNAL: b"x" * 700}, invocation=ULID, wall_ns=0)
     tar = bytearray(gzip.decompress(data))
     tar[place % len(tar)] ^= flip
     for name, given_data in (
@@ -179,7 +179,7 @@ def test_any_bytes_are_a_bundle_or_refused(junk: bytes, place: int, flip: int, r
         (f"runs/2026/01/{ULID}-{'0' * 16}.tar.gz", junk if refit else data),
     ):
         try:
-            evidence = unpack(name, given_data)
+            evidence = unpack_bundle(name, given_data)
         except HistoryProblem:
             continue
         assert all(is_evidence(inside) for inside in evidence)
@@ -188,12 +188,12 @@ def test_any_bytes_are_a_bundle_or_refused(junk: bytes, place: int, flip: int, r
 @given(EVIDENCE, st.binary(max_size=50))
 def test_going_on_is_an_order(evidence: dict[str, bytes], more: bytes) -> None:
     """Every state goes on from itself; a longer log goes on from a shorter one, and not the other way round."""
-    assert goes_on(evidence, evidence)
-    assert goes_on({}, evidence)
+    assert is_continuation(evidence, evidence)
+    assert is_continuation({}, evidence)
     if LOG in evidence and evidence[LOG].endswith(b"\n"):
         longer = {**evidence, LOG: evidence[LOG] + more + b"\n"}
-        assert goes_on(evidence, longer)
-        assert not goes_on(longer, evidence)
+        assert is_continuation(evidence, longer)
+        assert not is_continuation(longer, evidence)
 
 
 CHANGED: dict[str, tuple[str, bytes, bytes]] = {
@@ -234,11 +234,11 @@ def test_any_change_to_a_record_is_borne(name: str, place: int, junk: bytes, gon
     at = place % len(evidence[name])
     changed = evidence[name][:at] + junk + evidence[name][at + gone :]
     with contextlib.suppress(ChaosError):
-        derive({**evidence, name: changed})
+        evaluate_evidence({**evidence, name: changed})
 
 
 def test_a_bundle_of_little_else_than_samples_comes_back_whole() -> None:
     """It is stored without being compressed a second time."""
     evidence = {LOG: b"{}\n", f"runs/a/001/samples/{'0' * 32}": bytes(2**20)}
-    name, data = bundles.pack(evidence, invocation="0" * 26, wall_ns=0)
-    assert (unpack(name, data), len(data) > 2**20) == (evidence, True)
+    name, data = evidence_bundles.pack_bundle(evidence, invocation="0" * 26, wall_ns=0)
+    assert (unpack_bundle(name, data), len(data) > 2**20) == (evidence, True)

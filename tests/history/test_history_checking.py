@@ -13,15 +13,15 @@ from history_builder import START, crashed, everything, evidence_of, opened, var
 from meshkit_chaos.campaign.results import Results
 from meshkit_chaos.clock import ManualClock
 from meshkit_chaos.execution.reports import derived_documents
-from meshkit_chaos.history import tables as t
-from meshkit_chaos.history.checking import rebuild, verify
+from meshkit_chaos.history import index_tables as t
 from meshkit_chaos.history.file_store import FolderStore
-from meshkit_chaos.history.index import History
-from meshkit_chaos.history.marking import is_mark
-from meshkit_chaos.history.pruning import carry_out, plan_prune
-from meshkit_chaos.history.retention import RetentionRules
-from meshkit_chaos.history.travel import Transferred, pull, push
-from meshkit_chaos.report.jsondoc import verdict_json
+from meshkit_chaos.history.integrity_check import rebuild_index, verify_history
+from meshkit_chaos.history.invalidation_marks import is_mark
+from meshkit_chaos.history.remote_sync import TransferReport, pull, push
+from meshkit_chaos.history.repository import History
+from meshkit_chaos.history.retention_cleanup import plan_prune, prune_invocations
+from meshkit_chaos.history.retention_rules import RetentionRules
+from meshkit_chaos.report.verdict_json import encode_verdict
 from meshkit_chaos.slo import Duration
 from unpacking import untar
 
@@ -47,7 +47,7 @@ def test_a_sound_history_is_found_sound(tmp_path: Path) -> None:
     """Marks, documents and earlier states are no problems."""
     with opened(tmp_path / "h") as history:
         fill(history, tmp_path)
-        checked = verify(history)
+        checked = verify_history(history)
         assert (checked.invocations, checked.marks, checked.documents, checked.problems) == (3, 1, 3, ())
 
 
@@ -63,21 +63,21 @@ def test_an_index_that_says_better_is_found_out(tmp_path: Path) -> None:
         with opened(tmp_path / f"h-{number}") as history:
             history.add(written(evidence_of(), tmp_path / f"out-{number}"))
             rewrite(history, change)
-            assert len(verify(history).problems) == 1, change
-            assert rebuild(history).problems == ()
-            assert verify(history).problems == (), change
+            assert len(verify_history(history).problems) == 1, change
+            assert rebuild_index(history).problems == ()
+            assert verify_history(history).problems == (), change
 
 
 def test_a_history_of_the_first_release_is_found_sound(tmp_path: Path) -> None:
     """It was made by that release. What plans tell since then makes no digest of them another one."""
     untar(Path(__file__).with_name("first-release.tar.gz"), tmp_path)
     with opened(tmp_path / "chaos-history") as history:
-        checked = verify(history)
+        checked = verify_history(history)
         assert (checked.invocations, checked.documents, checked.problems) == (1, 4, ())
         rewrite(history, sa.update(t.runs).values(plan_digest="of another version"))
-        assert "`history rebuild`" in verify(history).problems[0][1]
-        assert rebuild(history).problems == ()
-        assert verify(history).problems == ()
+        assert "`history rebuild`" in verify_history(history).problems[0][1]
+        assert rebuild_index(history).problems == ()
+        assert verify_history(history).problems == ()
 
 
 def test_reworded_sentences_are_no_problem(tmp_path: Path) -> None:
@@ -86,7 +86,7 @@ def test_reworded_sentences_are_no_problem(tmp_path: Path) -> None:
         fill(history, tmp_path)
         for table in (t.invocations, t.results, t.objectives):
             rewrite(history, sa.update(table).values(sentence="as an older version put it"))
-        assert (verify(history).problems, verify(history).changed) == ((), ())
+        assert (verify_history(history).problems, verify_history(history).changed) == ((), ())
 
 
 @pytest.mark.parametrize("with_verdict_file", [False, True])
@@ -97,23 +97,23 @@ def test_a_changed_verdict_is_damage_only_if_the_stored_verdict_file_contradicts
         history.add(out, documents=derived_documents if with_verdict_file else made)
         for table in (t.invocations, t.results, t.runs, t.objectives):
             rewrite(history, sa.update(table).values(verdict="inconclusive"))
-        checked = verify(history)
+        checked = verify_history(history)
         assert (len(checked.problems), len(checked.changed)) == ((1, 0) if with_verdict_file else (0, 1))
-        rebuild(history)
-        assert (verify(history).problems, verify(history).changed) == ((), ())
+        rebuild_index(history)
+        assert (verify_history(history).problems, verify_history(history).changed) == ((), ())
 
 
 def test_a_verdict_that_an_older_version_stored_with_its_file_is_reported_as_changed(tmp_path: Path) -> None:
     """The index and verdict.json agree with each other, and only today's evaluation differs."""
 
     def older_documents(results: Results) -> dict[str, bytes]:
-        return {"verdict.json": re.sub(rb'"verdict": "\w+"', b'"verdict": "inconclusive"', verdict_json(results.verdict))}
+        return {"verdict.json": re.sub(rb'"verdict": "\w+"', b'"verdict": "inconclusive"', encode_verdict(results.verdict))}
 
     with opened(tmp_path / "h") as history:
         history.add(written(evidence_of(), tmp_path / "out"), documents=older_documents)
         for table in (t.invocations, t.results, t.runs, t.objectives):
             rewrite(history, sa.update(table).values(verdict="inconclusive"))
-        checked = verify(history)
+        checked = verify_history(history)
         assert (checked.problems, len(checked.changed)) == ((), 1)
 
 
@@ -129,7 +129,7 @@ def test_lost_and_altered_files_are_found(tmp_path: Path) -> None:
         files[mark].write_bytes(files[mark].read_bytes().replace(b"bad", b"odd"))
         document = next(name for name in files if name.startswith("sha256/"))
         files[document].write_bytes(b"{}")
-        problems = dict(verify(history).problems)
+        problems = dict(verify_history(history).problems)
         assert {bundles[0], bundles[1], mark} <= problems.keys()
         assert any("file was altered" in why for why in problems.values())
 
@@ -143,8 +143,8 @@ def test_the_index_is_made_again(tmp_path: Path) -> None:
         path.unlink()
     with opened(tmp_path / "h") as history:
         assert everything(history) == ()
-        assert len(verify(history).problems) == 4 + 1, "every bundle and the mark"
-        assert rebuild(history).problems == ()
+        assert len(verify_history(history).problems) == 4 + 1, "every bundle and the mark"
+        assert rebuild_index(history).problems == ()
         assert everything(history) == said
 
 
@@ -154,7 +154,7 @@ def test_rebuild_drops_no_evidence(tmp_path: Path, golden) -> None:
         fill(history, tmp_path)
         said = everything(history)
         history.store.remove(max(history.bundles().values()))
-        rebuilt = rebuild(history)
+        rebuilt = rebuild_index(history)
         assert everything(history) == said
         assert [why for _, why in rebuilt.problems] == golden
 
@@ -178,15 +178,15 @@ def test_a_prune_that_was_killed_is_finished_and_takes_nothing_else(tmp_path: Pa
         fill(history, tmp_path)
         going = [fate for fate in plan_prune(history, rules) if not fate.kept]
         with pytest.raises(_Killed):
-            carry_out(History(history.database, _DiesRemoving(tmp_path / "h" / "artifacts"), clock), going)
-        assert verify(history).problems == ()
-        assert rebuild(history, documents=made).problems == ()
+            prune_invocations(History(history.database, _DiesRemoving(tmp_path / "h" / "artifacts"), clock), going)
+        assert verify_history(history).problems == ()
+        assert rebuild_index(history, documents=made).problems == ()
         assert len(history.invocations()) == 2
-        assert carry_out(history, []) == 3
-        assert verify(history).problems == ()
-        assert history.add(tmp_path / "out-1").how == "new"
-        assert carry_out(history, []) == 0, "what was brought by hand is not among what was pruned"
-        assert verify(history).problems == ()
+        assert prune_invocations(history, []) == 3
+        assert verify_history(history).problems == ()
+        assert history.add(tmp_path / "out-1").status == "new"
+        assert prune_invocations(history, []) == 0, "what was brought by hand is not among what was pruned"
+        assert verify_history(history).problems == ()
 
 
 class _SweptMeanwhile(FolderStore):
@@ -210,10 +210,10 @@ def test_a_prune_takes_nothing_from_a_writer_at_the_same_time(tmp_path: Path) ->
     rules = RetentionRules(keep=Duration.parse("1d"), keep_failing=Duration.parse("1d"), keep_last=1)
     with opened(tmp_path / "h", clock=clock) as history, opened(tmp_path / "h", clock=clock) as other:
         fill(history, tmp_path)
-        carry_out(history, [fate for fate in plan_prune(history, rules) if not fate.kept])
-        store = _SweptMeanwhile(tmp_path / "h" / "artifacts", lambda: carry_out(other, []))
-        assert History(history.database, store, clock).add(tmp_path / "out-1", documents=made).how == "new"
-        assert verify(history).problems == ()
+        prune_invocations(history, [fate for fate in plan_prune(history, rules) if not fate.kept])
+        store = _SweptMeanwhile(tmp_path / "h" / "artifacts", lambda: prune_invocations(other, []))
+        assert History(history.database, store, clock).add(tmp_path / "out-1", documents=made).status == "new"
+        assert verify_history(history).problems == ()
 
 
 def test_what_was_pruned_stays_away(tmp_path: Path) -> None:
@@ -227,10 +227,10 @@ def test_what_was_pruned_stays_away(tmp_path: Path) -> None:
         fates = plan_prune(history, rules)
         kept = {fate.kept for fate in fates}
         assert kept == {"one of the last 1 results of leader-killed", "the last passing result of leader-killed", ""}
-        files = carry_out(history, [fate for fate in fates if not fate.kept])
+        files = prune_invocations(history, [fate for fate in fates if not fate.kept])
         assert files == 3, "its bundle, an earlier state of it, and its document"
         assert len(history.invocations()) == 2
-        assert verify(history).problems == ()
-        assert pull(history, share) == Transferred()
+        assert verify_history(history).problems == ()
+        assert pull(history, share) == TransferReport()
         assert len(history.invocations()) == 2
-        assert history.add(tmp_path / "out-1").how == "new", "brought by hand it is wanted again"
+        assert history.add(tmp_path / "out-1").status == "new", "brought by hand it is wanted again"

@@ -10,8 +10,8 @@ from crowd_laws import killed_writers_leave_nothing_half, nothing_lost_nothing_d
 from history_builder import everything, evidence_of, opened
 
 from meshkit_chaos.errors import HistoryProblem
-from meshkit_chaos.history import writing
-from meshkit_chaos.history.index import Derived, History, derive
+from meshkit_chaos.history import index_writes
+from meshkit_chaos.history.repository import EvaluatedBundle, History, evaluate_evidence
 
 
 @pytest.mark.slow
@@ -31,17 +31,17 @@ def test_a_lease_has_one_holder(tmp_path: Path) -> None:
     one_holder_at_a_time(str(tmp_path / "h"), tmp_path / "artifacts")
 
 
-def half(history: History, state: Derived) -> NoReturn:
+def half(history: History, state: EvaluatedBundle) -> NoReturn:
     """Begin to write an invocation, and do not come to the end."""
     with history.database.writing() as connection:
-        writing.put(connection, state.invocation, state.scenarios, bundle=state.bundle)
+        index_writes.put_invocation(connection, state.invocation, state.scenarios, bundle=state.bundle)
         raise HistoryProblem("power cut")
 
 
 def test_a_transaction_that_ends_early_leaves_nothing(tmp_path: Path) -> None:
     """An error after half of an invocation was written: nothing of it is there, and what was known before still is."""
     with opened(tmp_path / "h") as history:
-        state = derive(evidence_of())
+        state = evaluate_evidence(evidence_of())
         with pytest.raises(HistoryProblem, match="power"):
             half(history, state)
         assert everything(history) == ()

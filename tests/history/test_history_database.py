@@ -20,17 +20,17 @@ from sqlalchemy import select
 import meshkit_chaos.history
 from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.errors import HistoryProblem, UsageError
-from meshkit_chaos.history.additions import ADDED, UNRELEASED
-from meshkit_chaos.history.changed import changed_since
-from meshkit_chaos.history.checking import rebuild, verify
+from meshkit_chaos.history.change_tracking import changed_since
+from meshkit_chaos.history.data_model import RunContext
 from meshkit_chaos.history.database import Database, open_postgres, open_sqlite
-from meshkit_chaos.history.index import History
-from meshkit_chaos.history.layout import HEAD
-from meshkit_chaos.history.model import RunContext
-from meshkit_chaos.history.places import open_place
-from meshkit_chaos.history.pruning import carry_out
-from meshkit_chaos.history.retention import RetentionRules, fates
-from meshkit_chaos.history.tables import metadata, rates
+from meshkit_chaos.history.index_tables import metadata, rates
+from meshkit_chaos.history.integrity_check import rebuild_index, verify_history
+from meshkit_chaos.history.locations import open_history_at
+from meshkit_chaos.history.optional_tables import OPTIONAL_TABLES, UNRELEASED_SCHEMAS
+from meshkit_chaos.history.repository import History
+from meshkit_chaos.history.retention_cleanup import prune_invocations
+from meshkit_chaos.history.retention_rules import RetentionRules, decide_retention
+from meshkit_chaos.history.schema_info import SCHEMA_VERSION
 from meshkit_chaos.slo import Duration
 
 
@@ -49,22 +49,22 @@ def test_migrations_make_what_the_tables_say(tmp_path: Path, *, migrated: bool) 
     database = open_sqlite(tmp_path / "index.sqlite")
     assert differences(database) == []
     with database.reading() as connection:
-        assert connection.exec_driver_sql("SELECT version_num FROM alembic_version").scalars().all() == [HEAD]
+        assert connection.exec_driver_sql("SELECT version_num FROM alembic_version").scalars().all() == [SCHEMA_VERSION]
     assert changed_since(database, None).moment.form, "the database notes changes itself"
     database.close()
     config = Config()
     config.set_main_option("script_location", str(Path(str(meshkit_chaos.history.__file__)).with_name("migrations")))
-    assert ScriptDirectory.from_config(config).get_current_head() == HEAD
+    assert ScriptDirectory.from_config(config).get_current_head() == SCHEMA_VERSION
 
 
 def failed_and_pruned(history: History, folder: Path) -> None:
     """Two failures of a renamed scenario, of which one is thrown away."""
     for number in range(2):
         history.add(written(variant(evidence_of(RENAMED), number), folder / f"out-{number}"))
-    every = fates(
+    every = decide_retention(
         history.invocations(), (), RetentionRules(keep=Duration(0), keep_failing=Duration(0), keep_last=0), now=START + 9**12
     )
-    carry_out(history, every[:1])
+    prune_invocations(history, every[:1])
 
 
 def test_an_index_without_the_additions_gets_them(tmp_path: Path) -> None:
@@ -73,14 +73,14 @@ def test_an_index_without_the_additions_gets_them(tmp_path: Path) -> None:
         failed_and_pruned(history, tmp_path)
         (before,) = everything(history)
     with closing(sqlite3.connect(tmp_path / "h" / "index.sqlite")) as connection, connection:
-        for table in ADDED:
+        for table in OPTIONAL_TABLES:
             connection.execute(f"DROP TABLE {table.name}")
     with opened(tmp_path / "h") as history:
         assert everything(history) == (structs.replace(before, was="", context=RunContext()),)
         assert history.pruned_failures() == ()
-        assert verify(history).problems == ()
+        assert verify_history(history).problems == ()
         assert differences(history.database) == []
-        assert rebuild(history).problems == ()
+        assert rebuild_index(history).problems == ()
         assert everything(history) == (before,)
 
 
@@ -88,15 +88,15 @@ def test_an_index_that_cannot_get_the_additions_is_read_and_written(tmp_path: Pa
     """As where a user may make no tables, or a backup of an older version is put in the place of the file."""
     with opened(tmp_path / "h") as history:
         with history.database.writing() as connection:
-            for table in ADDED:
+            for table in OPTIONAL_TABLES:
                 connection.exec_driver_sql(f"DROP TABLE {table.name}")
         failed_and_pruned(history, tmp_path)
         assert [one.was for one in everything(history)] == [""]
         assert history.pruned_failures() == ()
-        assert verify(history).problems == ()
+        assert verify_history(history).problems == ()
 
 
-@pytest.mark.parametrize("version", UNRELEASED)
+@pytest.mark.parametrize("version", UNRELEASED_SCHEMAS)
 def test_an_index_of_a_build_that_was_never_released_goes_on(tmp_path: Path, version: str) -> None:
     """Such builds had the same facts in columns more. They are taken over, and the index is everybody's again."""
     with opened(tmp_path / "h") as history:
@@ -109,7 +109,7 @@ def test_an_index_of_a_build_that_was_never_released_goes_on(tmp_path: Path, ver
         if version == "0006":
             connection.execute("ALTER TABLE pruned ADD COLUMN failures TEXT NOT NULL DEFAULT ''")
             connection.execute("UPDATE pruned SET failures = (SELECT failures FROM pruned_failures)")
-        for table in ADDED:
+        for table in OPTIONAL_TABLES:
             connection.execute(f"DROP TABLE {table.name}")
         connection.execute("UPDATE alembic_version SET version_num = ?", [version])
     for number in (7, 8):
@@ -128,7 +128,7 @@ def test_what_an_older_version_threw_away_leaves_nothing_for_ever(tmp_path: Path
         with history.database.writing() as connection:
             connection.exec_driver_sql("DELETE FROM invocations")
             assert connection.exec_driver_sql("SELECT count(*) FROM former_names").scalar() == 1
-        carry_out(history, ())
+        prune_invocations(history, ())
         with history.database.reading() as connection:
             assert connection.exec_driver_sql("SELECT count(*) FROM former_names").scalar() == 0
 
@@ -195,14 +195,14 @@ def test_a_server_that_is_not_there_is_told_without_the_password(golden) -> None
 def test_what_is_no_history_is_refused(location: str) -> None:
     """A location that cannot be an index is a usage error."""
     with pytest.raises(UsageError):
-        open_place(location, SystemClock())
+        open_history_at(location, SystemClock())
 
 
 def test_reading_begins_no_history(tmp_path: Path, golden) -> None:
     """Where there is none, whoever reads is told so, and no empty one comes to be that a gate could ask."""
     for location in (str(tmp_path / "none"), f"sqlite:///{tmp_path / 'none.sqlite'}"):
         with pytest.raises(HistoryProblem) as raised:
-            open_place(location, SystemClock())
+            open_history_at(location, SystemClock())
         assert str(raised.value) == golden
     assert list(tmp_path.iterdir()) == []
 

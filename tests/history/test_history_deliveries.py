@@ -13,15 +13,15 @@ from msgspec import structs
 
 from meshkit_chaos.clock import ManualClock
 from meshkit_chaos.errors import HistoryProblem
-from meshkit_chaos.history.checking import rebuild, verify
-from meshkit_chaos.history.deliveries import DeliveryRecord, delivery_file, is_delivery, newest, read_delivery
+from meshkit_chaos.history.delivery_records import DeliveryRecord, encode_delivery, is_delivery, latest_by_key, read_delivery
 from meshkit_chaos.history.file_store import FolderStore
-from meshkit_chaos.history.index import History
-from meshkit_chaos.history.pruning import forget_deliveries, old_deliveries
-from meshkit_chaos.history.retention import RetentionRules
-from meshkit_chaos.history.travel import pull, push
+from meshkit_chaos.history.integrity_check import rebuild_index, verify_history
+from meshkit_chaos.history.remote_sync import pull, push
+from meshkit_chaos.history.repository import History
+from meshkit_chaos.history.retention_cleanup import find_expired_deliveries, remove_deliveries
+from meshkit_chaos.history.retention_rules import RetentionRules
+from meshkit_chaos.json_codec import encode
 from meshkit_chaos.slo import Duration
-from meshkit_chaos.slo.codec import encode
 
 WAITING = DeliveryRecord(
     key="v1:a", channel="chat", thread="t", occasion="summary", position=1, state="pending", action="{}", at=START,
@@ -33,16 +33,16 @@ FAILED = structs.replace(WAITING, attempts=3, error="503", revision=6)
 
 
 def put(history: History, *deliveries: DeliveryRecord) -> None:
-    history.add_deliveries(dict(map(delivery_file, deliveries)))
+    history.add_deliveries(dict(map(encode_delivery, deliveries)))
 
 
 def test_a_record_is_read_back_as_it_was() -> None:
     """Name and bytes say the same, and the same state gives the same file."""
-    name, data = delivery_file(DELIVERED)
+    name, data = encode_delivery(DELIVERED)
     assert is_delivery(name)
     assert name.startswith("deliveries/2026/01/")
     assert read_delivery(name, data) == DELIVERED
-    assert delivery_file(DELIVERED) == (name, data)
+    assert encode_delivery(DELIVERED) == (name, data)
 
 
 def test_a_storm_of_thousands_of_scenarios_travels(tmp_path: Path) -> None:
@@ -59,7 +59,7 @@ def test_a_storm_of_thousands_of_scenarios_travels(tmp_path: Path) -> None:
 
 def test_a_record_that_is_too_large_is_called_so() -> None:
     """Nobody is sent looking for an alteration that is none."""
-    name, data = delivery_file(structs.replace(DELIVERED, action=" " * 2**26))
+    name, data = encode_delivery(structs.replace(DELIVERED, action=" " * 2**26))
     with pytest.raises(HistoryProblem, match="larger than"):
         read_delivery(name, data)
 
@@ -67,17 +67,17 @@ def test_a_record_that_is_too_large_is_called_so() -> None:
 @pytest.mark.parametrize("hurt", ["digest", "name", "unknown", "large"])
 def test_what_was_altered_is_refused(hurt: str) -> None:
     """A record whose bytes or name do not fit, or that no row can hold, is not taken in."""
-    name, data = delivery_file(DELIVERED)
+    name, data = encode_delivery(DELIVERED)
     match hurt:
         case "digest":
             data = data.replace(b"sent", b"SENT")
         case "name":
-            other, other_data = delivery_file(structs.replace(DELIVERED, key="v1:b"))
+            other, other_data = encode_delivery(structs.replace(DELIVERED, key="v1:b"))
             name, data = name[: name.rindex("-")] + other[other.rindex("-") :], other_data
         case "unknown":
             name = "deliveries/2026/01/x.json"
         case "large":
-            name, data = delivery_file(structs.replace(DELIVERED, at=2**63))
+            name, data = encode_delivery(structs.replace(DELIVERED, at=2**63))
     with pytest.raises(HistoryProblem):
         read_delivery(name, data)
 
@@ -85,8 +85,8 @@ def test_what_was_altered_is_refused(hurt: str) -> None:
 @given(st.permutations([WAITING, SENDING, DELIVERED, FAILED]))
 def test_delivered_anywhere_is_delivered(states: list[DeliveryRecord]) -> None:
     """In whatever order states come, also those of two jobs that knew nothing of each other, delivered holds."""
-    assert newest(states)["v1:a"] == DELIVERED
-    assert newest([one for one in states if one != DELIVERED])["v1:a"] == FAILED
+    assert latest_by_key(states)["v1:a"] == DELIVERED
+    assert latest_by_key([one for one in states if one != DELIVERED])["v1:a"] == FAILED
 
 
 def test_files_join_in_any_order(tmp_path: Path) -> None:
@@ -130,7 +130,7 @@ def test_a_pull_that_was_cut_short_sends_nothing_again(tmp_path: Path) -> None:
             return super().read(name)
 
     folder = tmp_path / "shelf"
-    FolderStore(folder).add(dict(map(delivery_file, (WAITING, SENDING, DELIVERED))))
+    FolderStore(folder).add(dict(map(encode_delivery, (WAITING, SENDING, DELIVERED))))
     with opened(tmp_path / "a") as history:
         with pytest.raises(RuntimeError):
             pull(history, Breaking(folder))
@@ -142,8 +142,8 @@ def test_a_pull_that_was_cut_short_sends_nothing_again(tmp_path: Path) -> None:
 def test_an_altered_record_is_refused_by_name(tmp_path: Path) -> None:
     """One that cannot be believed is told, and the rest is taken in."""
     shelf = FolderStore(tmp_path / "shelf")
-    name, data = delivery_file(DELIVERED)
-    shelf.add({name: data.replace(b"sent", b"SENT"), **dict([delivery_file(structs.replace(WAITING, key="v1:b"))])})
+    name, data = encode_delivery(DELIVERED)
+    shelf.add({name: data.replace(b"sent", b"SENT"), **dict([encode_delivery(structs.replace(WAITING, key="v1:b"))])})
     with opened(tmp_path / "a") as history:
         moved = pull(history, shelf)
         assert [one for one, _ in moved.refused] == [name]
@@ -156,15 +156,15 @@ def test_an_index_that_is_made_again_remembers(tmp_path: Path) -> None:
     with opened(tmp_path / "a") as history:
         history.add(written(evidence_of(), tmp_path / "out"))
         put(history, WAITING, DELIVERED)
-        assert verify(history).problems == ()
-        assert verify(history).deliveries == 2
+        assert verify_history(history).problems == ()
+        assert verify_history(history).deliveries == 2
     for file in (tmp_path / "a").glob("index.sqlite*"):
         file.unlink()
     with opened(tmp_path / "a") as history:
-        assert any("index" in why for name, why in verify(history).problems if is_delivery(name))
-        assert rebuild(history).deliveries == 2
+        assert any("index" in why for name, why in verify_history(history).problems if is_delivery(name))
+        assert rebuild_index(history).deliveries == 2
         assert history.deliveries() == (DELIVERED,)
-        assert verify(history).problems == ()
+        assert verify_history(history).problems == ()
 
 
 def test_writing_records_is_idempotent(tmp_path: Path) -> None:
@@ -183,10 +183,10 @@ def test_old_threads_are_forgotten(tmp_path: Path) -> None:
     with opened(tmp_path / "a", clock=clock) as history:
         waits = structs.replace(FAILED, key="v1:b", thread="u")
         young = structs.replace(DELIVERED, key="v1:c", thread="v", at=clock.wall_ns())
-        history.store.add(dict([delivery_file(structs.replace(waits, revision=0))]))
+        history.store.add(dict([encode_delivery(structs.replace(waits, revision=0))]))
         put(history, WAITING, DELIVERED, waits, young)
-        old = old_deliveries(history, rules)
+        old = find_expired_deliveries(history, rules)
         assert [one.key for one in old] == ["v1:a"]
-        assert forget_deliveries(history, old) == 3
+        assert remove_deliveries(history, old) == 3
         assert {one.key for one in history.deliveries()} == {"v1:b", "v1:c"}
-        assert verify(history).problems == ()
+        assert verify_history(history).problems == ()

@@ -10,9 +10,9 @@ from history_builder import JOURNAL, Evidence, everything, evidence_of, opened, 
 from msgspec import structs
 
 from meshkit_chaos.cli.app import run
-from meshkit_chaos.journal.binaries import BinaryFacts
-from meshkit_chaos.native.results import BuildReport, BuiltBinary
-from meshkit_chaos.slo.codec import builtins, encode
+from meshkit_chaos.journal.binary_facts import BinaryFacts
+from meshkit_chaos.json_codec import encode, to_plain_data
+from meshkit_chaos.native.build_report import BuildReport, BuiltBinary
 
 MESH = BinaryFacts(
     path="out/mesh", digest="a" * 64, size=1000, format="elf", binary_class="native", toolchain="rust", name="mesh",
@@ -27,7 +27,7 @@ def deployed_with(facts: BinaryFacts) -> Evidence:
     done = [line["event"] for line in lines if line["event"]["kind"] == "deploy.done"]
     assert done
     for member in done[0]["members"]:
-        member["executable"] = builtins(facts)
+        member["executable"] = to_plain_data(facts)
     return {**evidence, JOURNAL: b"".join(json.dumps(line, separators=(",", ":")).encode() + b"\n" for line in lines)}
 
 

@@ -11,19 +11,19 @@ from history_builder import JOURNAL, LOG, TWO, Evidence, crashed, everything, ev
 
 from meshkit_chaos.campaign.results import read_results
 from meshkit_chaos.errors import HistoryProblem, JournalDamaged
-from meshkit_chaos.history.deriving import past
-from meshkit_chaos.history.model import Ask
+from meshkit_chaos.history.data_model import ResultQuery
+from meshkit_chaos.history.result_conversion import to_history_values
 
 
 def test_what_was_taken_in_is_what_the_results_say(tmp_path: Path) -> None:
     """Every value that is derived from results comes back from the tables as it was."""
     out = written(evidence_of(TWO), tmp_path / "out")
-    invocation, scenarios = past(read_results(out))
+    invocation, scenarios = to_history_values(read_results(out))
     with opened(tmp_path / "history") as history:
-        assert history.add(out).how == "new"
+        assert history.add(out).status == "new"
         assert history.invocation(invocation.invocation) == (invocation, scenarios)
         assert history.invocations() == (invocation,)
-        assert history.results(Ask()) == scenarios
+        assert history.results(ResultQuery()) == scenarios
 
 
 def test_twice_is_once(tmp_path: Path) -> None:
@@ -32,7 +32,7 @@ def test_twice_is_once(tmp_path: Path) -> None:
     with opened(tmp_path / "history") as history:
         history.add(out)
         before, names = everything(history), history.store.names()
-        assert history.add(out).how == "known"
+        assert history.add(out).status == "known"
         assert (everything(history), history.store.names()) == (before, names)
 
 
@@ -59,8 +59,8 @@ def test_a_run_that_grew_replaces_what_it_was(tmp_path: Path) -> None:
         history.add(before)
         assert [one.verdict for one in everything(history)] != ["pass"]
         assert everything(history)[0].runs[0].outcome == "crashed"
-        assert history.add(after).how == "grew"
-        assert history.add(before).how == "older"
+        assert history.add(after).status == "grew"
+        assert history.add(before).status == "older"
         assert [(one.verdict, one.runs[0].outcome) for one in everything(history)] == [("pass", "completed")]
 
 
@@ -96,7 +96,7 @@ def test_an_announced_run_without_a_record_is_kept_as_missing(tmp_path: Path) ->
     shutil.rmtree(out / "runs" / "leader-killed")
     with opened(tmp_path / "history") as history:
         history.add(out)
-        (missing,) = history.results(Ask(scenarios=("leader-killed",)))
+        (missing,) = history.results(ResultQuery(scenarios=("leader-killed",)))
         assert (missing.verdict, missing.runs, missing.tags) == ("inconclusive", (), ("smoke",))
 
 
@@ -139,12 +139,12 @@ def test_marks_leave_the_baselines_and_come_back(tmp_path: Path, golden) -> None
         history.add(written(evidence_of(), tmp_path / "out"))
         run = everything(history)[0].runs[0].run
         history.mark(run, counts=False, reason="the lab lost a disk", by="jo")
-        assert history.results(Ask()) == ()
+        assert history.results(ResultQuery()) == ()
         assert everything(history)[0].runs[0].invalidated == golden
         assert not everything(history)[0].counts
         history.clock.advance_to(10**9)  # type: ignore[attr-defined]  # the builder's clock is a manual one
         history.mark(run, counts=True, reason="the disk was another lab's", by="jo")
-        assert len(history.results(Ask())) == 1
+        assert len(history.results(ResultQuery())) == 1
 
 
 def test_a_mark_survives_that_its_run_grows(tmp_path: Path) -> None:

@@ -12,9 +12,9 @@ from hypothesis.stateful import RuleBasedStateMachine, invariant, rule, run_stat
 
 from meshkit_chaos.errors import EnvironmentBusy
 from meshkit_chaos.execution.leases import take_lease
-from meshkit_chaos.history import tables as t
+from meshkit_chaos.history import index_tables as t
 from meshkit_chaos.history.database import database_ns
-from meshkit_chaos.history.leases import Leases
+from meshkit_chaos.history.environment_leases import Leases
 from meshkit_chaos.slo import Duration
 from thoroughness import examples
 
@@ -28,7 +28,7 @@ def test_only_one_holds_it(tmp_path: Path) -> None:
         first = leases.take("lab", holder="a", lasting=MINUTE)
         assert first is not None
         assert leases.take("lab", holder="b", lasting=MINUTE) is None
-        held = leases.look("lab")
+        held = leases.find("lab")
         assert held is not None
         assert (held.holder, held.token) == ("a", 1)
         assert 0 < held.left <= MINUTE.ns
@@ -106,7 +106,7 @@ class LeaseLife(RuleBasedStateMachine):
 
     @invariant()
     def everybody_sees_the_same(self) -> None:
-        assert [lease.holder for lease in self.leases.held()] == ([self.holder] if self.holder else [])
+        assert [lease.holder for lease in self.leases.list_held()] == ([self.holder] if self.holder else [])
 
     def teardown(self) -> None:
         self.opened.__exit__(None, None, None)

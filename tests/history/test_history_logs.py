@@ -17,15 +17,24 @@ from test_history_bundles import HOSTILE, tar_of
 from meshkit_chaos.cli.history_travel import export_command
 from meshkit_chaos.clock import ManualClock
 from meshkit_chaos.errors import HistoryProblem
-from meshkit_chaos.history import logs as kept_logs
-from meshkit_chaos.history.bundles import collect
-from meshkit_chaos.history.checking import rebuild, verify
+from meshkit_chaos.history import member_logs as kept_logs
+from meshkit_chaos.history.evidence_bundles import collect_evidence
 from meshkit_chaos.history.file_store import FolderStore
-from meshkit_chaos.history.index import History
-from meshkit_chaos.history.logs import KeptFile, Logs, bundle_of_logs, collect_logs, logs_name, logs_of, pack_logs, unpack_logs
-from meshkit_chaos.history.pruning import carry_out, forget_files, old_logs, plan_prune
-from meshkit_chaos.history.retention import RetentionRules
-from meshkit_chaos.history.travel import pull, push
+from meshkit_chaos.history.integrity_check import rebuild_index, verify_history
+from meshkit_chaos.history.member_logs import (
+    LogArchive,
+    LogFileInfo,
+    bundle_of_logs,
+    collect_logs,
+    fetch_log_archive,
+    log_archive_name,
+    pack_logs,
+    unpack_logs,
+)
+from meshkit_chaos.history.remote_sync import pull, push
+from meshkit_chaos.history.repository import History
+from meshkit_chaos.history.retention_cleanup import find_expired_logs, plan_prune, prune_invocations, remove_files
+from meshkit_chaos.history.retention_rules import RetentionRules
 from meshkit_chaos.slo import Duration
 from thoroughness import examples
 
@@ -34,15 +43,15 @@ BUNDLE = "runs/2026/01/01KDVDNA006AZDBMR4JV1NWV0A-0123456789abcdef.tar.gz"
 TWO_LOGS = {"node-1/node-1.log": b"2026-01-01T00:00:01Z up\n", "node-2/data/server.log": b"x\n" * 9}
 
 
-def held(history: History) -> Logs | None:
+def held(history: History) -> LogArchive | None:
     """The logs of its only invocation."""
     (invocation,) = history.bundles()
-    found = logs_of(history.database, history.store, invocation)
+    found = fetch_log_archive(history.database, history.store, invocation)
     return unpack_logs(*found) if found is not None else None
 
 
-def collected(out: Path) -> Logs:
-    return collect_logs(out, collect(out))
+def collected(out: Path) -> LogArchive:
+    return collect_logs(out, collect_evidence(out))
 
 
 def test_logs_lie_beside_their_bundle_and_come_back(tmp_path: Path) -> None:
@@ -53,9 +62,9 @@ def test_logs_lie_beside_their_bundle_and_come_back(tmp_path: Path) -> None:
         assert found is not None
         assert found.data == {f"{RUN}/logs/{name}": data for name, data in TWO_LOGS.items()}
         assert [one.member for one in found.files] == ["node-1", "node-2"]
-        assert logs_name(added.bundle) in history.store.names()
-        assert not verify(history).problems
-        assert not rebuild(history).problems
+        assert log_archive_name(added.bundle) in history.store.names()
+        assert not verify_history(history).problems
+        assert not rebuild_index(history).problems
     with opened(tmp_path / "other") as history:
         assert history.add(written(with_logs(TWO_LOGS), tmp_path / "without")).bundle == added.bundle
 
@@ -66,7 +75,7 @@ def test_a_run_without_logs_has_none(tmp_path: Path) -> None:
         history.add(written(evidence_of(), tmp_path / "out"))
         assert held(history) is None
         assert not [name for name in history.store.names() if name.startswith("logs/")]
-        assert not verify(history).problems
+        assert not verify_history(history).problems
 
 
 def test_the_same_logs_are_the_same_bytes(tmp_path: Path) -> None:
@@ -77,8 +86,8 @@ def test_the_same_logs_are_the_same_bytes(tmp_path: Path) -> None:
 
 def test_of_long_logs_the_end_is_kept(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Of each file the last bytes from the start of a line on, and how much there was is told."""
-    monkeypatch.setattr(kept_logs, "OF_FILE", 100)
-    monkeypatch.setattr(kept_logs, "OF_RUN", 120)
+    monkeypatch.setattr(kept_logs, "MAX_BYTES_PER_FILE", 100)
+    monkeypatch.setattr(kept_logs, "MAX_BYTES_PER_RUN", 120)
     lines = b"".join(b"line %04d\n" % number for number in range(1000))
     found = collected(logged(tmp_path, {"a/a.log": lines, "b/b.log": lines, "c/c.log": b"short\n"}))
     assert [(one.bytes, one.kept) for one in found.files] == [(10_000, 30), (10_000, 30), (6, 6)]
@@ -88,7 +97,7 @@ def test_of_long_logs_the_end_is_kept(tmp_path: Path, monkeypatch: pytest.Monkey
 def test_a_line_of_the_journal_that_is_no_text_tells_of_no_log(tmp_path: Path) -> None:
     """The reader of the record tells of the damage; the logs of which the others tell are kept."""
     out = logged(tmp_path, TWO_LOGS)
-    evidence = {**collect(out)}
+    evidence = {**collect_evidence(out)}
     evidence[JOURNAL] = evidence[JOURNAL].replace(b'"member":"node-2"', b'"member":"node-\xe6"')
     assert [one.member for one in collect_logs(out, evidence).files] == ["node-1"]
 
@@ -143,14 +152,14 @@ def test_a_hundred_megabytes_are_not_read(tmp_path: Path) -> None:
     out = logged(tmp_path, {"a/a.log": b"x\n" * (50 * 2**20)})
     found = collected(out)
     assert found.files[0].bytes == 100 * 2**20
-    assert kept_logs.OF_FILE - 2 <= found.files[0].kept <= kept_logs.OF_FILE
+    assert kept_logs.MAX_BYTES_PER_FILE - 2 <= found.files[0].kept <= kept_logs.MAX_BYTES_PER_FILE
 
 
 @pytest.mark.parametrize("case", HOSTILE)
 def test_logs_that_we_did_not_write_are_refused(case: str) -> None:
     """Links, paths, bombs and whatever else ``pack_logs`` does not write."""
     with pytest.raises(HistoryProblem):
-        unpack_logs(logs_name(BUNDLE), gzip.compress(HOSTILE[case]))
+        unpack_logs(log_archive_name(BUNDLE), gzip.compress(HOSTILE[case]))
 
 
 @pytest.mark.parametrize(
@@ -169,15 +178,15 @@ def test_logs_that_do_not_hold_what_they_say_are_refused(about: bytes) -> None:
     """Every file is told of, with its size."""
     tar = tar_of(("about.json", about, lambda _: None), (f"{RUN}/logs/a/a.log", b"x", lambda _: None))
     with pytest.raises(HistoryProblem):
-        unpack_logs(logs_name(BUNDLE), gzip.compress(tar))
+        unpack_logs(log_archive_name(BUNDLE), gzip.compress(tar))
 
 
 @settings(deadline=None, max_examples=examples(200))
 @given(st.binary(max_size=2000), st.integers(0, 5000), st.integers(1, 255))
 def test_any_bytes_are_logs_or_refused(junk: bytes, place: int, flip: int) -> None:
     """Junk, and good logs with one byte changed, never give anything but logs or a HistoryProblem."""
-    one = KeptFile(name=f"{RUN}/logs/a/a.log", member="a", bytes=3, kept=3, truncated=False)
-    name, data = pack_logs(BUNDLE, Logs(files=(one,), data={one.name: b"abc"}))
+    one = LogFileInfo(name=f"{RUN}/logs/a/a.log", member="a", bytes=3, kept=3, truncated=False)
+    name, data = pack_logs(BUNDLE, LogArchive(files=(one,), data={one.name: b"abc"}))
     tar = bytearray(gzip.decompress(data))
     tar[place % len(tar)] ^= flip
     for given_data in (junk, gzip.compress(junk), gzip.compress(bytes(tar))):
@@ -188,7 +197,7 @@ def test_any_bytes_are_logs_or_refused(junk: bytes, place: int, flip: int) -> No
 
 def test_names_of_logs_and_bundles_are_apart(golden) -> None:
     """From each the other follows, and nothing else is the name of logs."""
-    told = bundle_of_logs(logs_name(BUNDLE))
+    told = bundle_of_logs(log_archive_name(BUNDLE))
     assert told is not None
     assert told.name == BUNDLE
     assert bundle_of_logs(BUNDLE) is None
@@ -225,13 +234,13 @@ def test_logs_go_before_the_evidence_and_stay_away(tmp_path: Path) -> None:
         evidence = variant(evidence_of(), 30 * 86_400)
         history.add(logged(tmp_path / "new", TWO_LOGS, evidence))
         push(history, remote)
-        old = old_logs(history, Duration(30 * DAY))
+        old = find_expired_logs(history, Duration(30 * DAY))
         assert len(old) == 1
-        assert forget_files(history, old) == 1
+        assert remove_files(history, old) == 1
         assert pull(history, remote).logs == 0
         assert len(history.invocations()) == 2
         assert len([name for name in history.store.names() if name.startswith("logs/")]) == 1
-        assert not verify(history).problems
+        assert not verify_history(history).problems
 
 
 def test_logs_of_what_was_thrown_away_go_with_it(tmp_path: Path) -> None:
@@ -248,9 +257,9 @@ def test_logs_of_what_was_thrown_away_go_with_it(tmp_path: Path) -> None:
             history.add(out)
         history.add(logged(tmp_path / "old", TWO_LOGS))
         assert len([name for name in history.store.names() if name.startswith("logs/")]) == 3
-        carry_out(history, [fate for fate in plan_prune(history, rules) if not fate.kept])
+        prune_invocations(history, [fate for fate in plan_prune(history, rules) if not fate.kept])
         (bundle,) = history.bundles().values()
-        assert [name for name in history.store.names() if name.startswith("logs/")] == [logs_name(bundle)]
+        assert [name for name in history.store.names() if name.startswith("logs/")] == [log_archive_name(bundle)]
 
 
 def test_logs_that_went_with_their_evidence_are_not_counted_again(tmp_path: Path) -> None:
@@ -259,10 +268,10 @@ def test_logs_that_went_with_their_evidence_are_not_counted_again(tmp_path: Path
     with opened(tmp_path / "history", clock=ManualClock(wall_ns=START + 90 * DAY)) as history:
         history.add(logged(tmp_path / "old", TWO_LOGS))
         history.add(written(variant(evidence_of(), 80 * 86_400), tmp_path / "new"))
-        old = old_logs(history, Duration(DAY))
-        carry_out(history, [fate for fate in plan_prune(history, rules) if not fate.kept])
+        old = find_expired_logs(history, Duration(DAY))
+        prune_invocations(history, [fate for fate in plan_prune(history, rules) if not fate.kept])
         assert len(old) == 1
-        assert forget_files(history, old) == 0
+        assert remove_files(history, old) == 0
 
 
 def test_altered_logs_keep_nobody_from_the_evidence(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
@@ -271,7 +280,7 @@ def test_altered_logs_keep_nobody_from_the_evidence(tmp_path: Path, caplog: pyte
     with opened(place) as history:
         history.add(logged(tmp_path / "out", TWO_LOGS))
         (bundle,) = history.bundles().values()
-    (place / "artifacts" / logs_name(bundle)).write_bytes(b"altered")
+    (place / "artifacts" / log_archive_name(bundle)).write_bytes(b"altered")
     told = CliRunner().invoke(export_command, [str(tmp_path / "results"), "--history", str(place)], standalone_mode=False)
     assert told.exception is None, told.output
     assert "its logs were skipped" in caplog.text
@@ -285,7 +294,7 @@ def test_taken_in_again_its_logs_are_there_again(tmp_path: Path) -> None:
     out = logged(tmp_path / "out", TWO_LOGS)
     with opened(tmp_path / "history", clock=ManualClock(wall_ns=START + 90 * DAY + SECOND)) as history:
         history.add(out)
-        forget_files(history, old_logs(history, Duration(DAY)))
+        remove_files(history, find_expired_logs(history, Duration(DAY)))
         assert held(history) is None
-        assert history.add(out).how == "known"
+        assert history.add(out).status == "known"
         assert held(history) is not None

@@ -14,15 +14,15 @@ from served import served
 
 from meshkit_chaos.clock import ManualClock
 from meshkit_chaos.errors import HistoryProblem
-from meshkit_chaos.history import bucket as buckets
-from meshkit_chaos.history.bucket import BucketStore
+from meshkit_chaos.history import s3_store as buckets
 from meshkit_chaos.history.database import open_postgres
-from meshkit_chaos.history.leases import Leases
-from meshkit_chaos.history.outage import WAIT_VARIABLE, HistoryAway, Retry
-from meshkit_chaos.measure.loopback import Answer, Request
+from meshkit_chaos.history.environment_leases import Leases
+from meshkit_chaos.history.outage_retry import WAIT_VARIABLE, HistoryUnavailable, Retry
+from meshkit_chaos.history.s3_store import BucketStore
+from meshkit_chaos.measure.loopback_server import HttpResponse, Request
 from meshkit_chaos.slo import Duration
 
-NEVER_WAITS = Retry(wait_s=60, say=pytest.fail)
+NEVER_WAITS = Retry(wait_s=60, warn=pytest.fail)
 
 
 def test_it_gives_up_when_the_time_is_over(golden) -> None:
@@ -33,10 +33,10 @@ def test_it_gives_up_when_the_time_is_over(golden) -> None:
     def sleep(seconds: float) -> None:
         clock.advance_to(clock.monotonic_ns() + int(seconds * 10**9) + 1)
 
-    retry = Retry(wait_s=60, say=said.append, clock=clock, sleep=sleep)
+    retry = Retry(wait_s=60, warn=said.append, clock=clock, sleep=sleep)
 
     def away() -> None:
-        raise HistoryAway("no response", hint="start it")
+        raise HistoryUnavailable("no response", hint="start it")
 
     with pytest.raises(HistoryProblem) as caught:
         retry(retry, away)
@@ -62,9 +62,9 @@ def test_a_bucket_gets_a_file_once_unless_it_went_and_a_refusal_is_final(monkeyp
     """Making sure of a file asks for it, and uploads it again only where a prune has swept it."""
     statuses, methods = [200, 200, 404, 200, 403], list[str]()
 
-    async def bucket(request: Request) -> Answer:
+    async def bucket(request: Request) -> HttpResponse:
         methods.append(request.method)
-        return Answer(status=statuses.pop(0), headers={"ETag": '"1"', "Last-Modified": "Thu, 01 Jan 2026 00:00:00 GMT"})
+        return HttpResponse(status=statuses.pop(0), headers={"ETag": '"1"', "Last-Modified": "Thu, 01 Jan 2026 00:00:00 GMT"})
 
     with served(bucket) as address:
         for name, value in bucket_server.variables(address).items():
@@ -82,8 +82,8 @@ def test_the_gate_waits_for_a_bucket_that_is_away(
 ) -> None:
     """One that may not be listed is a note."""
 
-    async def bucket(_: Request) -> Answer:
-        return Answer(status=status)
+    async def bucket(_: Request) -> HttpResponse:
+        return HttpResponse(status=status)
 
     begun(tmp_path, monkeypatch)
     put("passed")
@@ -112,8 +112,8 @@ def test_a_free_connection_is_waited_for_and_a_wrong_name_is_not() -> None:
     """The server takes one connection only, and another job has it."""
     with server(max_connections=1, superuser_reserved_connections=0) as url:
         other, said = open_postgres(url, retry=Retry(wait_s=300)), list[str]()
-        open_postgres(url, retry=Retry(wait_s=300, say=said.append, sleep=lambda _: other.close())).close()
+        open_postgres(url, retry=Retry(wait_s=300, warn=said.append, sleep=lambda _: other.close())).close()
         assert "too many clients" in said[0]
         with pytest.raises(HistoryProblem, match="does not exist"):
-            open_postgres(url.replace("/postgres?", "/misspelt?"), retry=Retry(wait_s=300, say=said.append))
+            open_postgres(url.replace("/postgres?", "/misspelt?"), retry=Retry(wait_s=300, warn=said.append))
         assert all("too many clients" in line for line in said)

@@ -8,17 +8,17 @@ import pytest
 
 from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.errors import HistoryProblem, UsageError
-from meshkit_chaos.history.places import open_place, opened_shelf
+from meshkit_chaos.history.locations import open_history_at, open_remote_store
 
 
 @pytest.mark.parametrize("url", ["pg://me:secret@db/chaos", "pg://me:a/b@secret@db/chaos", "pg://db/chaos?password=secret"])
 def test_a_mistyped_url_is_told_without_its_password(url: str, tmp_path: Path) -> None:
     """As a history, as its artifacts and as a remote."""
     with pytest.raises(UsageError, match="db/chaos") as history:
-        open_place(url, SystemClock())
+        open_history_at(url, SystemClock())
     with pytest.raises(UsageError, match="db/chaos") as artifacts:
-        open_place(str(tmp_path), SystemClock(), artifacts=url)
-    with pytest.raises(UsageError, match="db/chaos") as remote, opened_shelf(url):
+        open_history_at(str(tmp_path), SystemClock(), artifacts=url)
+    with pytest.raises(UsageError, match="db/chaos") as remote, open_remote_store(url):
         pass
     assert not [one for one in (history, artifacts, remote) if "secret" in f"{one.value.message} {one.value.hint}"]
 
@@ -26,5 +26,5 @@ def test_a_mistyped_url_is_told_without_its_password(url: str, tmp_path: Path) -
 def test_a_server_that_is_away_is_named_without_its_password(tmp_path: Path) -> None:
     """Also where that is a parameter of the URL."""
     with pytest.raises(HistoryProblem) as away:
-        open_place(f"postgresql://me@/chaos?host={tmp_path}&password=secret", SystemClock())
+        open_history_at(f"postgresql://me@/chaos?host={tmp_path}&password=secret", SystemClock())
     assert "secret" not in away.value.message

@@ -18,17 +18,17 @@ from test_history_reading import SCENARIOS
 
 from meshkit_chaos.clock import ManualClock, SystemClock
 from meshkit_chaos.errors import HistoryProblem, UsageError
-from meshkit_chaos.history import writing
-from meshkit_chaos.history.additions import ADDED
-from meshkit_chaos.history.changed import changed_since
+from meshkit_chaos.history import index_writes
+from meshkit_chaos.history.change_tracking import changed_since
+from meshkit_chaos.history.data_model import ResultQuery
 from meshkit_chaos.history.database import open_postgres
-from meshkit_chaos.history.index import derive
-from meshkit_chaos.history.marking import Mark
-from meshkit_chaos.history.model import Ask
-from meshkit_chaos.history.places import open_place
-from meshkit_chaos.history.pruning import carry_out
-from meshkit_chaos.history.reading import whole_invocation
-from meshkit_chaos.history.retention import Fate
+from meshkit_chaos.history.index_reader import load_invocation
+from meshkit_chaos.history.invalidation_marks import Mark
+from meshkit_chaos.history.locations import open_history_at
+from meshkit_chaos.history.optional_tables import OPTIONAL_TABLES
+from meshkit_chaos.history.repository import evaluate_evidence
+from meshkit_chaos.history.retention_cleanup import prune_invocations
+from meshkit_chaos.history.retention_rules import RetentionDecision
 
 pytestmark = pytest.mark.slow
 
@@ -65,12 +65,14 @@ def test_both_databases_say_the_same(location: str, tmp_path: Path) -> None:
     outs = [written(state, tmp_path / f"out-{number}") for number, state in enumerate(states)]
     clock = ManualClock(wall_ns=START)
     asks = (
-        Ask(), Ask(invalidated=True), Ask(newest=1), Ask(scenarios=("leader-killed",), newest=2), Ask(scenarios=SCENARIOS),
-        Ask(subject={"version": "1"}), Ask(verdicts=("pass",), since=START), Ask(before=START + 2 * 10**9),
+        ResultQuery(), ResultQuery(invalidated=True), ResultQuery(newest=1),
+        ResultQuery(scenarios=("leader-killed",), newest=2), ResultQuery(scenarios=SCENARIOS),
+        ResultQuery(subject={"version": "1"}), ResultQuery(verdicts=("pass",), since=START),
+        ResultQuery(before=START + 2 * 10**9),
     )  # fmt: skip
-    with open_place(location, clock, artifacts=str(tmp_path / "artifacts")) as postgres, opened(tmp_path / "h") as sqlite:
+    with open_history_at(location, clock, artifacts=str(tmp_path / "artifacts")) as postgres, opened(tmp_path / "h") as sqlite:
         for history in (postgres, sqlite):
-            assert [history.add(out).how for out in outs] == ["new", "grew", "older", "new", "new", "new"]
+            assert [history.add(out).status for out in outs] == ["new", "grew", "older", "new", "new", "new"]
             history.mark(everything(sqlite if history is sqlite else postgres)[0].runs[0].run, counts=False, reason="x", by="y")
         assert [postgres.results(ask) for ask in asks] == [sqlite.results(ask) for ask in asks]
         assert postgres.known() == sqlite.known()
@@ -90,14 +92,14 @@ def test_a_connection_that_the_server_just_ended_is_replaced(location: str) -> N
 
 def test_any_text_and_number_is_written_as_it_is_or_not_at_all(location: str) -> None:
     """Rows come back the same. A query without a snapshot does not make the next transaction commit by itself."""
-    state = derive(evidence_of())
+    state = evaluate_evidence(evidence_of())
     odd = [structs.replace(one, title="\"\\u0000' %s :name\n\x01😀", owner="null", at=2**63 - 1) for one in state.scenarios]
-    with open_place(location, SystemClock()) as history:
+    with open_history_at(location, SystemClock()) as history:
         with history.database.reading(snapshot=False) as connection:
-            assert writing.bundle_of(connection, state.invocation.invocation) is None
+            assert index_writes.bundle_of(connection, state.invocation.invocation) is None
         with history.database.writing() as connection:
-            writing.put(connection, state.invocation, odd, bundle="b")
-            assert whole_invocation(connection, state.invocation.invocation) == (state.invocation, tuple(odd))
+            index_writes.put_invocation(connection, state.invocation, odd, bundle="b")
+            assert load_invocation(connection, state.invocation.invocation) == (state.invocation, tuple(odd))
             connection.rollback()
         assert history.invocations() == ()
 
@@ -121,7 +123,10 @@ def test_a_lease_has_one_holder(location: str, tmp_path: Path) -> None:
 def test_what_people_say_of_a_run_holds_whatever_becomes_of_it_meanwhile(location: str, tmp_path: Path, act: str) -> None:
     """A run is set aside while its invocation is written anew: it stays set aside. Neither of the two waits for ever."""
     whole = evidence_of()
-    with open_place(location, SystemClock(), artifacts=str(tmp_path / "artifacts")) as history, ThreadPoolExecutor() as pool:
+    with (
+        open_history_at(location, SystemClock(), artifacts=str(tmp_path / "artifacts")) as history,
+        ThreadPoolExecutor() as pool,
+    ):
         history.add(written(crashed(whole), tmp_path / "before"))
         run = everything(history)[0].runs[0].run
         said: list[Future[Mark]] = []
@@ -131,20 +136,20 @@ def test_what_people_say_of_a_run_holds_whatever_becomes_of_it_meanwhile(locatio
             wait({said[0]}, timeout=1)  # until it waits for us, or is done
 
         if act == "grows":
-            assert history.add(written(whole, tmp_path / "after"), within=mark_meanwhile).how == "grew"
+            assert history.add(written(whole, tmp_path / "after"), hook=mark_meanwhile).status == "grew"
         else:
             with history.database.writing() as connection:
-                writing.share_marks(connection)
-                writing.prune(connection, history.invocations()[0].invocation, at=START)
+                index_writes.lock_marks_shared(connection)
+                index_writes.prune(connection, history.invocations()[0].invocation, at=START)
                 mark_meanwhile()
         assert said[0].result(timeout=300).run == run
-        assert history.add(written(whole, tmp_path / "again")).how == ("known" if act == "grows" else "new")
+        assert history.add(written(whole, tmp_path / "again")).status == ("known" if act == "grows" else "new")
         assert [one.invalidated for result in everything(history) for one in result.runs if one.run == run] == ["wrong build"]
 
 
 def test_artifacts_must_be_named(location: str, tmp_path: Path) -> None:
     """Reading needs the database only; what needs bundles says that nobody told where they are."""
-    with open_place(location, SystemClock()) as history:
+    with open_history_at(location, SystemClock()) as history:
         assert history.invocations() == ()
         with pytest.raises(UsageError, match="needs a separate location for its evidence bundles"):
             history.add(written(evidence_of(), tmp_path / "out"))
@@ -164,7 +169,7 @@ def test_users_with_few_rights_go_on_with_an_index_of_an_older_version(location:
     """Who may make no tables reads and writes without the additions. Once the owner has opened it, all may use them."""
     own = open_postgres(location)
     with own.writing() as connection:
-        for table in ADDED:
+        for table in OPTIONAL_TABLES:
             connection.exec_driver_sql(f"DROP TABLE {table.name}")
         for statement in (
             "DROP ROLE IF EXISTS few", "CREATE ROLE few LOGIN", "REVOKE CREATE ON SCHEMA public FROM PUBLIC",
@@ -173,7 +178,7 @@ def test_users_with_few_rights_go_on_with_an_index_of_an_older_version(location:
         ):  # fmt: skip
             connection.exec_driver_sql(statement)
     states = [written(variant(evidence_of(RENAMED), number), tmp_path / f"out-{number}") for number in range(2)]
-    with open_place(location.replace("chaos@", "few@"), SystemClock(), artifacts=str(tmp_path / "artifacts")) as history:
+    with open_history_at(location.replace("chaos@", "few@"), SystemClock(), artifacts=str(tmp_path / "artifacts")) as history:
         history.add(states[0])
         assert [one.was for one in everything(history)] == [""]
         open_postgres(location).close()
@@ -188,9 +193,11 @@ def test_users_with_few_rights_go_on_with_an_index_of_an_older_version(location:
 def test_more_are_pruned_at_once_than_the_server_has_locks(tmp_path: Path) -> None:
     """With PostgreSQL's usual settings that is a few months of two hundred clusters; this server has room for fewer."""
     small = server(max_connections=10, max_locks_per_transaction=10)
-    with small as url, open_place(url, SystemClock(), artifacts=str(tmp_path / "artifacts")) as history:
+    with small as url, open_history_at(url, SystemClock(), artifacts=str(tmp_path / "artifacts")) as history:
         history.add(written(evidence_of(), tmp_path / "out"))
         (known,) = history.invocations()
         names = {known.invocation, *map(str, range(2000))}
-        carry_out(history, (Fate(invocation=structs.replace(known, invocation=name), kept="") for name in names))
-        assert (history.invocations(), history.pruned()) == ((), names)
+        prune_invocations(
+            history, (RetentionDecision(invocation=structs.replace(known, invocation=name), kept="") for name in names)
+        )
+        assert (history.invocations(), history.pruned_invocations()) == ((), names)

@@ -12,7 +12,7 @@ import pytest
 from command_lines import command, write_documents
 from postgres_server import server
 
-from meshkit_chaos.history.projects import MAIN, Project, area_of, repository_of
+from meshkit_chaos.history.project_identity import MAIN_AREA, Project, area_of, normalise_repository_url
 from unpacking import untar
 
 ROUTES = """version: 1
@@ -171,13 +171,13 @@ def test_records_of_an_earlier_release_belong_to_the_project_that_the_operator_n
 )
 def test_all_addresses_of_a_repository_are_one(url):
     """No credentials are kept."""
-    assert repository_of(url) == "forge.invalid/team/a"
+    assert normalise_repository_url(url) == "forge.invalid/team/a"
 
 
 def test_the_operator_takes_the_main_area_away_from_the_first_writer():
     """The first writer then gets an area of its own."""
     registered = [Project(name="beta", repository="b"), Project(name="alpha", by_operator=True)]
-    assert (area_of(Project(name="alpha", repository="a"), registered), area_of(registered[0], registered)) == (MAIN, None)
+    assert (area_of(Project(name="alpha", repository="a"), registered), area_of(registered[0], registered)) == (MAIN_AREA, None)
 
 
 @pytest.mark.usefixtures("shared")
@@ -247,6 +247,6 @@ def test_the_gate_of_a_project_that_never_wrote_does_not_open_on_another_one(ent
 @pytest.mark.parametrize("path", ["/ci/job/../origin.git", "/ci/./origin", "file:///ci//origin.git/"])
 def test_all_paths_to_a_repository_are_one_project(path):
     """``git clone ../origin.git`` records such a path. A project that was registered under it keeps its area."""
-    first, clone = Project(repository="/ci/origin"), Project(repository=repository_of(path))
-    assert area_of(clone, [first]) == MAIN
+    first, clone = Project(repository="/ci/origin"), Project(repository=normalise_repository_url(path))
+    assert area_of(clone, [first]) == MAIN_AREA
     assert area_of(clone, [first, Project(repository=clone.repository, area="own")]) == "own"

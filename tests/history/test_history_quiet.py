@@ -7,9 +7,9 @@ from pathlib import Path
 from history_builder import everything, evidence_of, opened, variant, written
 from virtual_runs import document, scenario_text
 
-from meshkit_chaos.history.cells import cell_of
-from meshkit_chaos.history.checking import verify
-from meshkit_chaos.history.overview import Overview
+from meshkit_chaos.history.integrity_check import verify_history
+from meshkit_chaos.history.overview_reader import DatabaseOverview
+from meshkit_chaos.history.result_cells import summarise_as_cell
 
 QUIET = document(scenario_text(steps="[{wait: 3s}]", objectives="[{stay: one-leader, during: hold}]"))
 
@@ -22,6 +22,6 @@ def test_the_index_tells_what_was_only_watched(tmp_path: Path, golden) -> None:
         quiet, struck = everything(history)
         assert (quiet.watched, struck.watched) == (True, False)
         assert quiet.sentence == golden
-        cells = Overview(history.database).cells([one.invocation for one in (quiet, struck)])
-        assert {cell_of(one) for one in (quiet, struck)} == set(cells)
-        assert verify(history).problems == ()
+        cells = DatabaseOverview(history.database).cells([one.invocation for one in (quiet, struck)])
+        assert {summarise_as_cell(one) for one in (quiet, struck)} == set(cells)
+        assert verify_history(history).problems == ()

@@ -13,7 +13,7 @@ import pytest
 from meshkit_chaos.errors import HistoryProblem
 from meshkit_chaos.history.database import open_sqlite
 from meshkit_chaos.history.file_store import FolderStore
-from meshkit_chaos.history.plain_reading import PlainHistory, read_plainly
+from meshkit_chaos.history.sqlite_reader import ReadOnlyHistory, open_read_only
 
 NOBODY = 65534
 
@@ -29,12 +29,12 @@ def index() -> Iterator[Path]:
 
 
 @contextlib.contextmanager
-def unprivileged(index: Path) -> Iterator[PlainHistory | None]:
+def unprivileged(index: Path) -> Iterator[ReadOnlyHistory | None]:
     user = os.geteuid()
     with contextlib.ExitStack() as held:
         os.seteuid(user or NOBODY)
         try:
-            history = held.enter_context(read_plainly(index, FolderStore(index.parent)))
+            history = held.enter_context(open_read_only(index, FolderStore(index.parent)))
         finally:
             os.seteuid(user)
         yield history

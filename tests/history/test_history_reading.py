@@ -13,21 +13,21 @@ from msgspec import structs
 
 from meshkit_chaos.dashboard.cache.background_gate import YieldingReader
 from meshkit_chaos.dashboard.cache.query_cache import CachedReader
-from meshkit_chaos.history import asking, writing
-from meshkit_chaos.history.index import History
-from meshkit_chaos.history.lazy_reader import LazyReader
-from meshkit_chaos.history.memory import AsOf, MemoryHistory
-from meshkit_chaos.history.model import (
-    Ask,
+from meshkit_chaos.history import index_writes, result_queries
+from meshkit_chaos.history.data_model import (
     HistoryReader,
     OverviewReader,
     PastInvocation,
     PastObjective,
     PastRun,
     PastScenario,
+    ResultQuery,
 )
-from meshkit_chaos.history.reading import IndexReader
-from meshkit_chaos.history.renaming import Renamed
+from meshkit_chaos.history.in_memory import HistoryAsOf, MemoryHistory
+from meshkit_chaos.history.index_reader import IndexReader
+from meshkit_chaos.history.lazy_reader import LazyReader
+from meshkit_chaos.history.repository import History
+from meshkit_chaos.history.scenario_renames import RenamingReader
 from meshkit_chaos.judge.verdict import VerdictName
 from thoroughness import examples
 
@@ -36,7 +36,7 @@ VERDICTS: tuple[VerdictName, ...] = ("pass", "fail", "inconclusive", "invalid", 
 SUBJECTS = ({}, {"version": "1"}, {"version": "2", "branch": "main"}, {"branch": "main"})
 
 
-def plain(everything: Sequence[PastScenario], ask: Ask) -> tuple[PastScenario, ...]:
+def plain(everything: Sequence[PastScenario], ask: ResultQuery) -> tuple[PastScenario, ...]:
     """What an ``Ask`` means, written as simply as can be."""
     found: list[PastScenario] = []
     taken: dict[str, int] = {}
@@ -91,7 +91,7 @@ def past_scenarios(draw: st.DrawFn, invocation: PastInvocation, scenario: str) -
 
 
 ASKS = st.builds(
-    Ask,
+    ResultQuery,
     scenarios=st.lists(st.sampled_from((*SCENARIOS, "none")), max_size=3).map(tuple),
     environment_class=st.sampled_from(["", "", "lab"]),
     subject=st.sampled_from((*SUBJECTS, {"version": "9"})),
@@ -106,24 +106,24 @@ ASKS = st.builds(
 def fill(history: History, pasts: Sequence[tuple[PastInvocation, tuple[PastScenario, ...]]]) -> None:
     with history.database.writing() as connection:
         for invocation, scenarios in pasts:
-            writing.put(connection, invocation, scenarios, bundle="b")
+            index_writes.put_invocation(connection, invocation, scenarios, bundle="b")
 
 
 def empty(history: History) -> None:
     with history.database.writing() as connection:
         for invocation in history.bundles():
-            writing.drop(connection, invocation)
+            index_writes.delete_invocation(connection, invocation)
 
 
 @pytest.mark.parametrize("few", [1000, 1])
 def test_answers_are_those_of_a_plain_filter(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, few: int) -> None:
     """For any history and question: the same results whole, newest first, whichever way the index is walked."""
-    monkeypatch.setattr(asking, "_FEW", few)
+    monkeypatch.setattr(result_queries, "_RARE_SUBJECT_LIMIT", few)
     with opened(tmp_path / "history") as history:
 
         @settings(max_examples=examples(30), deadline=None)
         @given(pasts=past_invocations(), asks=st.lists(ASKS, min_size=1, max_size=5))
-        def law(pasts: list[tuple[PastInvocation, tuple[PastScenario, ...]]], asks: list[Ask]) -> None:
+        def law(pasts: list[tuple[PastInvocation, tuple[PastScenario, ...]]], asks: list[ResultQuery]) -> None:
             empty(history)
             fill(history, pasts)
             every = [one for _, scenarios in pasts for one in scenarios]
@@ -135,7 +135,7 @@ def test_answers_are_those_of_a_plain_filter(tmp_path: Path, monkeypatch: pytest
                 )
             with history.database.reading() as connection:
                 assert list(map(LazyReader(connection).results, asks)) == list(map(history.results, asks))
-            newest = plain(every, Ask(newest=1, invalidated=True))
+            newest = plain(every, ResultQuery(newest=1, invalidated=True))
             assert sorted(history.known(), key=key) == sorted((structs.replace(one, runs=()) for one in newest), key=key)
 
         law()
@@ -161,7 +161,7 @@ def test_invocations_come_newest_first_and_bounded(tmp_path: Path) -> None:
 def test_whoever_reads_for_others_answers_every_question() -> None:
     """A question that a reader forgets would be answered with nothing at all, by the protocol itself."""
     asked = {name for name in vars(HistoryReader) if not name.startswith("_")}
-    readers = [IndexReader, MemoryHistory, AsOf, YieldingReader, CachedReader, Renamed]
+    readers = [IndexReader, MemoryHistory, HistoryAsOf, YieldingReader, CachedReader, RenamingReader]
     assert {one for one in HistoryReader.__subclasses__() if one is not OverviewReader} <= {*readers, *IndexReader.__mro__}
     for reader in readers:
         assert [name for name in asked if getattr(reader, name) is getattr(HistoryReader, name)] == [], reader

@@ -6,8 +6,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 from test_history_reading import past_invocations
 
-from meshkit_chaos.history.model import PastInvocation, PastScenario
-from meshkit_chaos.history.retention import ComparedReleases, RetentionRules, fates
+from meshkit_chaos.history.data_model import PastInvocation, PastScenario
+from meshkit_chaos.history.retention_rules import BaselineRetention, RetentionRules, decide_retention
 from meshkit_chaos.judge.verdict import VerdictName
 from meshkit_chaos.slo import Duration
 
@@ -33,7 +33,7 @@ def past(name: str, days: int, verdict: VerdictName = "pass", subject: dict[str,
 
 def said(pasts: list[Pair], rules: RetentionRules = RULES) -> dict[str, str]:
     newest = sorted(pasts, key=lambda pair: -pair[0].at)
-    told = fates([one for one, _ in newest], [one for _, one in newest], rules, now=NOW)
+    told = decide_retention([one for one, _ in newest], [one for _, one in newest], rules, now=NOW)
     return {fate.invocation.invocation: fate.kept for fate in told}
 
 
@@ -70,7 +70,7 @@ def test_named_subjects_stay() -> None:
 
 def test_what_a_gate_compares_with_stays(golden) -> None:
     """The runs that a baseline is made of now or later are kept, however old, and no more of them; invalid ones are none."""
-    frozen = ComparedReleases(subject={"branch": "main"}, before=NOW - 450 * DAY, newest=2)
+    frozen = BaselineRetention(subject={"branch": "main"}, before=NOW - 450 * DAY, newest=2)
     rules = RetentionRules(keep=RULES.keep, keep_failing=RULES.keep, keep_last=0, compared=frozen)
     main = {"branch": "main"}
     pasts = [past("newest", 1), past("later", 400, subject=main), past("x", 500, subject={"branch": "x"})]
@@ -90,7 +90,7 @@ def test_every_scenario_keeps_its_last_good_result(
     order = [one.invocation for one in invocations]
     results = sorted((one for _, scenarios in pasts for one in scenarios), key=lambda one: order.index(one.invocation))
     rules = RetentionRules(keep=Duration(age), keep_failing=Duration(age), keep_last=last)
-    gone = {fate.invocation.invocation for fate in fates(invocations, results, rules, now=10) if not fate.kept}
+    gone = {fate.invocation.invocation for fate in decide_retention(invocations, results, rules, now=10) if not fate.kept}
     good: dict[tuple[str, str], str] = {}
     for one in results:
         if one.verdict == "pass" and one.counts:
@@ -112,7 +112,7 @@ def test_each_cluster_keeps_its_own() -> None:
 
 def test_the_baseline_of_each_compared_cluster_stays(golden) -> None:
     """Newer results of other clusters do not push it out."""
-    compared = ComparedReleases(subject={}, before=NOW - 450 * DAY, newest=1, clusters={"eu": 1})
+    compared = BaselineRetention(subject={}, before=NOW - 450 * DAY, newest=1, clusters={"eu": 1})
     rules = RetentionRules(keep=RULES.keep, keep_failing=RULES.keep, keep_last=0, compared=compared)
     days = ((1, "eu"), (500, "us"), (501, "eu"), (502, "eu"))
     kept = said([past(str(day), day, subject={"cluster": name}) for day, name in days], rules)

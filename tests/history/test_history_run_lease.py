@@ -17,8 +17,8 @@ from meshkit_chaos.campaign.results import read_results
 from meshkit_chaos.clock import ManualClock
 from meshkit_chaos.errors import EnvironmentBusy, HistoryProblem
 from meshkit_chaos.execution.leases import HeldLease, holding
-from meshkit_chaos.history import tables as t
-from meshkit_chaos.history.leases import Lease, Leases
+from meshkit_chaos.history import index_tables as t
+from meshkit_chaos.history.environment_leases import Lease, Leases
 from meshkit_chaos.journal import events as ev
 from meshkit_chaos.slo import Duration
 
@@ -133,4 +133,4 @@ def test_the_lease_is_renewed_while_it_is_held(tmp_path: Path) -> None:
         assert held._until > first
         assert not held.lost
     with opened(tmp_path / "h") as history:
-        assert Leases(history.database).held() == ()
+        assert Leases(history.database).list_held() == ()

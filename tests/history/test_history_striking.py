@@ -7,10 +7,16 @@ from pathlib import Path
 from history_builder import SPREAD, everything, evidence_of, opened, variant, written
 from msgspec import structs
 
-from meshkit_chaos.history.cells import cell_of
-from meshkit_chaos.history.checking import rebuild, verify
-from meshkit_chaos.history.overview import Overview
-from meshkit_chaos.history.striking import CHOSEN, moments_told, struck_alike, window_of, windows_of
+from meshkit_chaos.history.injection_windows import (
+    FIXED_OFFSET,
+    describe_offsets,
+    distinct_windows,
+    filter_by_window,
+    injection_window,
+)
+from meshkit_chaos.history.integrity_check import rebuild_index, verify_history
+from meshkit_chaos.history.overview_reader import DatabaseOverview
+from meshkit_chaos.history.result_cells import summarise_as_cell
 
 SECOND = 10**9
 
@@ -24,14 +30,14 @@ def test_the_index_knows_when_runs_struck(tmp_path: Path) -> None:
         assert [(run.moment, run.spread) for run in plain.runs] == [(None, None)]
         assert [run.spread for run in spread.runs] == [10 * SECOND] * 3
         assert len({run.moment for run in spread.runs}) == 3
-        cells = Overview(history.database).cells([one.invocation for one in (spread, plain)])
-        assert {cell_of(one) for one in (spread, plain)} == set(cells)
+        cells = DatabaseOverview(history.database).cells([one.invocation for one in (spread, plain)])
+        assert {summarise_as_cell(one) for one in (spread, plain)} == set(cells)
         assert {one.window for one in cells} == {0, 10 * SECOND}
         with history.database.writing() as connection:
             connection.exec_driver_sql("DELETE FROM strikes")
-        assert {window_of(run) for one in everything(history) for run in one.runs} == {0}
-        assert verify(history).problems == ()
-        rebuild(history)
+        assert {injection_window(run) for one in everything(history) for run in one.runs} == {0}
+        assert verify_history(history).problems == ()
+        rebuild_index(history)
         assert everything(history) == (spread, plain)
 
 
@@ -39,16 +45,16 @@ def test_moments_are_added_up_over_the_nights(tmp_path: Path, golden) -> None:
     """Of the window in which the newest night struck; where that is none, nothing is said."""
     with opened(tmp_path / "h") as history:
         history.add(written(variant(evidence_of(), 0), tmp_path / "plain"))
-        assert moments_told(everything(history)) == ""
+        assert describe_offsets(everything(history)) == ""
         for number in (1, 2):
             history.add(written(variant(evidence_of(SPREAD), number), tmp_path / f"out-{number}"))
         results = everything(history)
-    assert windows_of(results) == (0, 10 * SECOND)
-    assert [one.at for one in struck_alike(results, 0)] == [results[-1].at]
-    said = moments_told(results)
+    assert distinct_windows(results) == (0, 10 * SECOND)
+    assert [one.at for one in filter_by_window(results, 0)] == [results[-1].at]
+    said = describe_offsets(results)
     assert said == golden
-    assert moments_told(results[2:]) == ""
-    assert moments_told([structs.replace(one, runs=()) for one in results]) == ""
+    assert describe_offsets(results[2:]) == ""
+    assert describe_offsets([structs.replace(one, runs=()) for one in results]) == ""
 
 
 def test_runs_at_a_chosen_moment_are_like_no_others(tmp_path: Path, golden) -> None:
@@ -61,8 +67,8 @@ def test_runs_at_a_chosen_moment_are_like_no_others(tmp_path: Path, golden) -> N
                 for run in held.runs[kept:]:
                     connection.exec_driver_sql("UPDATE strikes SET spread = NULL WHERE run = ?", (run.run,))
         results = everything(history)
-        assert [windows_of([one]) for one in results] == [(10 * SECOND,), (CHOSEN, 10 * SECOND), (CHOSEN,)]
-        cells = Overview(history.database).cells([one.invocation for one in results])
-        assert {cell_of(one) for one in results} == set(cells)
-        assert {one.window for one in cells} == {CHOSEN, 10 * SECOND}
-        assert moments_told(results[::-1]) == golden
+        assert [distinct_windows([one]) for one in results] == [(10 * SECOND,), (FIXED_OFFSET, 10 * SECOND), (FIXED_OFFSET,)]
+        cells = DatabaseOverview(history.database).cells([one.invocation for one in results])
+        assert {summarise_as_cell(one) for one in results} == set(cells)
+        assert {one.window for one in cells} == {FIXED_OFFSET, 10 * SECOND}
+        assert describe_offsets(results[::-1]) == golden

@@ -13,10 +13,10 @@ from command_lines import command
 from history_builder import SECOND, START, crashed, everything, evidence_of, opened, variant, written
 
 from meshkit_chaos.errors import HistoryProblem, UsageError
-from meshkit_chaos.history.branch import GitBranch
 from meshkit_chaos.history.file_store import FolderStore
-from meshkit_chaos.history.places import opened_shelf
-from meshkit_chaos.history.travel import Transferred, pull, push
+from meshkit_chaos.history.git_branch_store import GitBranchStore
+from meshkit_chaos.history.locations import open_remote_store
+from meshkit_chaos.history.remote_sync import TransferReport, pull, push
 
 GIT_HOME = {"GIT_CONFIG_NOSYSTEM": "1", "GIT_CONFIG_GLOBAL": os.devnull}
 
@@ -45,13 +45,13 @@ def filled(folder: Path, *numbers: int) -> Path:
     return folder
 
 
-def pushed(folder: Path, remote: str) -> Transferred:
-    with opened(folder) as history, opened_shelf(remote) as shelf:
+def pushed(folder: Path, remote: str) -> TransferReport:
+    with opened(folder) as history, open_remote_store(remote) as shelf:
         return push(history, shelf)
 
 
-def pulled(folder: Path, remote: str) -> Transferred:
-    with opened(folder) as history, opened_shelf(remote) as shelf:
+def pulled(folder: Path, remote: str) -> TransferReport:
+    with opened(folder) as history, open_remote_store(remote) as shelf:
         return pull(history, shelf)
 
 
@@ -62,11 +62,11 @@ def test_a_history_arrives_whole(tmp_path: Path, remote: str, kind: str) -> None
     with opened(filled(tmp_path / "here", 1, 2)) as here:
         here.mark(everything(here)[0].runs[0].run, counts=False, reason="bad lab", by="jo")
         said = everything(here)
-    assert pulled(tmp_path / "there", place) == Transferred()
-    assert pushed(tmp_path / "here", place) == Transferred(invocations=2, marks=1)
-    assert pushed(tmp_path / "here", place) == Transferred()
-    assert pulled(tmp_path / "there", place) == Transferred(invocations=2, marks=1)
-    assert pulled(tmp_path / "there", place) == Transferred()
+    assert pulled(tmp_path / "there", place) == TransferReport()
+    assert pushed(tmp_path / "here", place) == TransferReport(invocations=2, marks=1)
+    assert pushed(tmp_path / "here", place) == TransferReport()
+    assert pulled(tmp_path / "there", place) == TransferReport(invocations=2, marks=1)
+    assert pulled(tmp_path / "there", place) == TransferReport()
     with opened(tmp_path / "there") as there:
         assert everything(there) == said
 
@@ -99,10 +99,10 @@ def test_a_run_that_grew_travels(tmp_path: Path, remote: str) -> None:
 def test_a_pull_may_be_bounded(tmp_path: Path) -> None:
     """Of three invocations those that began at the given instant or later are taken in; a later pull takes the rest."""
     pushed(filled(tmp_path / "here", 1, 2, 3), str(tmp_path / "share"))
-    with opened(tmp_path / "there") as there, opened_shelf(str(tmp_path / "share")) as shelf:
-        assert pull(there, shelf, since=START + 2 * SECOND) == Transferred(invocations=2)
+    with opened(tmp_path / "there") as there, open_remote_store(str(tmp_path / "share")) as shelf:
+        assert pull(there, shelf, since=START + 2 * SECOND) == TransferReport(invocations=2)
         assert min(one.at for one in there.invocations()) == START + 2 * SECOND
-        assert pull(there, shelf) == Transferred(invocations=1)
+        assert pull(there, shelf) == TransferReport(invocations=1)
 
 
 def test_an_altered_bundle_is_refused_and_the_rest_goes_on(tmp_path: Path) -> None:
@@ -122,7 +122,7 @@ def test_what_else_lies_in_a_remote_is_left_alone(tmp_path: Path) -> None:
     good = next((tmp_path / "share").rglob("*.tar.gz"))
     (good.parent / "notes.txt").write_text("x")
     (good.parent / good.name.replace("01", "02", 1)).symlink_to("/etc/passwd")
-    assert pulled(tmp_path / "there", str(tmp_path / "share")) == Transferred(invocations=1)
+    assert pulled(tmp_path / "there", str(tmp_path / "share")) == TransferReport(invocations=1)
 
 
 def test_a_branch_survives_pushers_at_the_same_time(tmp_path: Path, remote: str) -> None:
@@ -130,8 +130,8 @@ def test_a_branch_survives_pushers_at_the_same_time(tmp_path: Path, remote: str)
     folders = [filled(tmp_path / f"job-{number}", number) for number in range(4)]
     with ThreadPoolExecutor(4) as crowd:
         moved = list(crowd.map(lambda folder: pushed(folder, remote), folders))
-    assert moved == [Transferred(invocations=1)] * 4
-    assert pulled(tmp_path / "there", remote) == Transferred(invocations=4)
+    assert moved == [TransferReport(invocations=1)] * 4
+    assert pulled(tmp_path / "there", remote) == TransferReport(invocations=4)
     commits = git(tmp_path / "remote.git", "rev-list", "--parents", "chaos-history").splitlines()
     assert sorted(len(line.split()) for line in commits) == [1, 2, 2, 2], "one line of commits, nothing merged or lost"
 
@@ -141,12 +141,12 @@ def test_a_push_does_not_fetch_what_is_there(tmp_path: Path, remote: str) -> Non
     git(tmp_path / "remote.git", "config", "uploadpack.allowFilter", "true")
     served = remote.replace("git:", "git:file://")
     pushed(filled(tmp_path / "first", 1, 2, 3), served)
-    with opened(filled(tmp_path / "second", 4)) as history, opened_shelf(served) as shelf:
-        assert isinstance(shelf, GitBranch)
-        assert push(history, shelf) == Transferred(invocations=1)
+    with opened(filled(tmp_path / "second", 4)) as history, open_remote_store(served) as shelf:
+        assert isinstance(shelf, GitBranchStore)
+        assert push(history, shelf) == TransferReport(invocations=1)
         objects = git(shelf._scratch / "names", "cat-file", "--batch-all-objects", "--batch-check=%(objecttype)").split()
         assert objects.count("blob") == 2, "the read-me, and what was pushed"
-    assert pulled(tmp_path / "there", served) == Transferred(invocations=4)
+    assert pulled(tmp_path / "there", served) == TransferReport(invocations=4)
 
 
 def test_the_users_repository_is_not_touched(tmp_path: Path, remote: str, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -163,7 +163,7 @@ def test_the_users_repository_is_not_touched(tmp_path: Path, remote: str, monkey
     git(work, "add", "staged")
     monkeypatch.chdir(work)
     before = {path: path.read_bytes() for path in sorted(work.rglob("*")) if path.is_file()}
-    assert pushed(filled(tmp_path / "here", 1), "git:origin#kept/chaos") == Transferred(invocations=1)
+    assert pushed(filled(tmp_path / "here", 1), "git:origin#kept/chaos") == TransferReport(invocations=1)
     assert {path: path.read_bytes() for path in sorted(work.rglob("*")) if path.is_file()} == before
     assert git(tmp_path / "remote.git", "branch", "--list", "--format=%(refname:short)").split() == ["kept/chaos"]
 
@@ -176,8 +176,8 @@ def test_a_checkouts_token_is_handed_on(tmp_path: Path, monkeypatch: pytest.Monk
     git(tmp_path / "work", "config", "http.https://example.org/.extraheader", "AUTHORIZATION: basic c2VjcmV0")
     git(tmp_path / "work", "remote", "add", "origin", "https://example.org/mesh.git")
     monkeypatch.chdir(tmp_path / "work")
-    with opened_shelf("git:origin") as shelf:
-        assert isinstance(shelf, GitBranch)
+    with open_remote_store("git:origin") as shelf:
+        assert isinstance(shelf, GitBranchStore)
         told = shelf._git.word("config", "--get-all", "http.https://example.org/.extraheader")
         assert told == golden
         assert shelf._git.word("config", "remote.there.url") == "https://example.org/mesh.git"
@@ -220,7 +220,7 @@ def test_gits_refusal_is_told(tmp_path: Path, remote: str) -> None:
 )
 def test_what_is_no_place_is_refused(place: str) -> None:
     """Nothing that git would take for an option gets to it, and a misspelt kind of place does not become a folder."""
-    with pytest.raises(UsageError), opened_shelf(place):
+    with pytest.raises(UsageError), open_remote_store(place):
         pass
 
 
@@ -264,7 +264,7 @@ def test_a_checkout_of_another_user_is_told_as_that(tmp_path: Path, remote: str,
     monkeypatch.chdir(tmp_path / "work")
     monkeypatch.setenv("GIT_TEST_ASSUME_DIFFERENT_OWNER", "1")
     for place in ("git:origin", f"git:file://{tmp_path}/nowhere.git"):
-        with pytest.raises(HistoryProblem, match="dubious ownership") as told, opened_shelf(place) as shelf:
+        with pytest.raises(HistoryProblem, match="dubious ownership") as told, open_remote_store(place) as shelf:
             shelf.names()
         assert "git config --global --add safe.directory" in told.value.hint
 
@@ -273,8 +273,8 @@ def test_a_remote_that_is_not_there(tmp_path: Path, monkeypatch: pytest.MonkeyPa
     """Git says whether there is no repository, or no such remote."""
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("GIT_CEILING_DIRECTORIES", str(tmp_path.parent))
-    with pytest.raises(HistoryProblem, match="not a git repository"), opened_shelf("git:origin"):
+    with pytest.raises(HistoryProblem, match="not a git repository"), open_remote_store("git:origin"):
         pass
     git(tmp_path, "init", "--quiet")
-    with pytest.raises(HistoryProblem, match="No such remote 'origin'"), opened_shelf("git:origin"):
+    with pytest.raises(HistoryProblem, match="No such remote 'origin'"), open_remote_store("git:origin"):
         pass

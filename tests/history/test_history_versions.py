@@ -19,9 +19,9 @@ from postgres_server import server
 from served import served
 
 from meshkit_chaos.clock import SystemClock
-from meshkit_chaos.history.checking import verify
-from meshkit_chaos.history.places import open_place
-from meshkit_chaos.history.striking import windows_of
+from meshkit_chaos.history.injection_windows import distinct_windows
+from meshkit_chaos.history.integrity_check import verify_history
+from meshkit_chaos.history.locations import open_history_at
 from unpacking import untar
 
 pytestmark = pytest.mark.slow
@@ -80,13 +80,13 @@ def test_the_first_release_and_this_one_write_one_index(location: str, tmp_path:
     outs = [written(state, tmp_path / "outs" / f"{number:02d}") for number, state in enumerate(states)]
     said_by(first, tmp_path, location, "history", "import", str(outs[0]))
     both_write(location, tmp_path, first, outs[1:])
-    with open_place(location, SystemClock(), artifacts=str(tmp_path / "artifacts")) as history:
+    with open_history_at(location, SystemClock(), artifacts=str(tmp_path / "artifacts")) as history:
         known = {one.invocation: one.was for one in everything(history)}
         assert sorted(known.values()) == [""] * 9 + ["leader-crashed"] * 3
-        assert sorted(windows_of([one]) for one in everything(history)) == [(0,)] * 10 + [(10**10,)] * 2
+        assert sorted(distinct_windows([one]) for one in everything(history)) == [(0,)] * 10 + [(10**10,)] * 2
         told = said_by(first, tmp_path, location, "history", "list", "--format", "json")
         assert all(name in told for name in known)
-        assert verify(history).problems == ()
+        assert verify_history(history).problems == ()
 
 
 def test_what_one_version_writes_anew_or_throws_away_holds_for_the_other(location: str, tmp_path: Path, first: Path) -> None:
@@ -94,7 +94,7 @@ def test_what_one_version_writes_anew_or_throws_away_holds_for_the_other(locatio
     whole = evidence_of(RENAMED)
     before, after = written(crashed(whole), tmp_path / "before"), written(whole, tmp_path / "after")
     rules = ("--keep", "0s", "--keep-failing", "0s", "--keep-last", "0", "--yes")
-    with open_place(location, SystemClock(), artifacts=str(tmp_path / "artifacts"), make=True) as history:
+    with open_history_at(location, SystemClock(), artifacts=str(tmp_path / "artifacts"), create=True) as history:
         history.add(before)
         said_by(first, tmp_path, location, "history", "import", str(after))
         assert [(one.verdict, one.was) for one in everything(history)] == [("fail", "leader-crashed")]
@@ -119,5 +119,5 @@ def test_both_versions_tell_of_the_same_causes_once(location: str, tmp_path: Pat
         said_by(ROOT / "src", tmp_path, location, "notify", "send", *outs[1::2])
         older.result()
     assert (len(tracker.issues), len(chat.messages)) == (len(CAUSES), len(CAUSES))
-    with open_place(location, SystemClock(), artifacts=str(tmp_path / "artifacts")) as history:
-        assert (len(history.invocations()), verify(history).problems) == (len(outs), ())
+    with open_history_at(location, SystemClock(), artifacts=str(tmp_path / "artifacts")) as history:
+        assert (len(history.invocations()), verify_history(history).problems) == (len(outs), ())

@@ -10,10 +10,10 @@ import pytest
 from history_builder import RENAMED, evidence_of, opened, variant, written
 
 from meshkit_chaos.errors import HistoryProblem
-from meshkit_chaos.history.layout import OPTIONAL
-from meshkit_chaos.history.model import Ask
+from meshkit_chaos.history.data_model import ResultQuery
 from meshkit_chaos.history.opening import read_history
-from meshkit_chaos.history.plain_reading import PlainHistory
+from meshkit_chaos.history.schema_info import OPTIONAL_TABLE_NAMES
+from meshkit_chaos.history.sqlite_reader import ReadOnlyHistory
 
 
 @pytest.fixture
@@ -26,7 +26,13 @@ def place(tmp_path: Path) -> Path:
 
 def answers(reader) -> tuple[object, ...]:
     names = list(reader.bundles())
-    return reader.results(Ask()), reader.known(), reader.invocations(since=1), reader.outlines(), reader.simulated(names)
+    return (
+        reader.results(ResultQuery()),
+        reader.known(),
+        reader.invocations(since=1),
+        reader.outlines(),
+        reader.simulated(names),
+    )
 
 
 def altered(place: Path, script: str) -> None:
@@ -34,13 +40,13 @@ def altered(place: Path, script: str) -> None:
         connection.executescript(script)
 
 
-@pytest.mark.parametrize("missing", [(), OPTIONAL])
+@pytest.mark.parametrize("missing", [(), OPTIONAL_TABLE_NAMES])
 def test_it_answers_the_same_and_leaves_no_file(place: Path, missing: tuple[str, ...]) -> None:
     """Also for an index of the first release, and in a folder whose name means something in a URI."""
     altered(place, "".join(f"DROP TABLE {table};" for table in missing))
     files = sorted(place.iterdir())
     with read_history(str(place), artifacts=None) as plain:
-        assert isinstance(plain, PlainHistory)
+        assert isinstance(plain, ReadOnlyHistory)
         found = answers(plain)
     assert sorted(place.iterdir()) == files
     with opened(place) as history:

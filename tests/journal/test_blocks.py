@@ -15,9 +15,9 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from meshkit_chaos.errors import JournalDamaged
-from meshkit_chaos.journal.blocks import Block, decode_block, encode_block, join_blocks
+from meshkit_chaos.journal.sample_blocks import Block, decode_block, encode_block, join_blocks
 from meshkit_chaos.journal.samples import Round
-from meshkit_chaos.promql.series import STALE, Series, is_stale, labels_of
+from meshkit_chaos.promql.series import STALE, Series, is_stale, make_labels
 
 
 def bits(value: float) -> bytes:
@@ -27,7 +27,7 @@ def bits(value: float) -> bytes:
 any_float = st.integers(0, 2**64 - 1).map(lambda raw: struct.unpack("<d", struct.pack("<Q", raw))[0])
 floats = st.one_of(any_float, st.floats(), st.sampled_from([STALE, math.nan, math.inf, -math.inf, -0.0, 5e-324]))
 labels = st.builds(
-    labels_of,
+    make_labels,
     st.sampled_from(["up", "m"]),
     st.dictionaries(st.sampled_from("abc"), st.text(max_size=5), max_size=2),
 )
@@ -75,7 +75,7 @@ def test_a_block_comes_back_bit_for_bit(block: Block) -> None:
 
 def test_the_staleness_marker_stays_one() -> None:
     """A staleness marker is told from a NaN after the way to disk and back."""
-    block = Block(rounds=(), series=(Series(labels_of("m", {}), (1, 2), (STALE, math.nan)),))
+    block = Block(rounds=(), series=(Series(make_labels("m", {}), (1, 2), (STALE, math.nan)),))
     stale, nan = decode_block(encode_block(block)).series[0].values
     assert is_stale(stale)
     assert not is_stale(nan)
@@ -84,7 +84,7 @@ def test_the_staleness_marker_stays_one() -> None:
 def test_even_rounds_pack_small() -> None:
     """An hour of one steady series at five rounds a second takes a few kilobytes."""
     times = tuple(range(10**15, 10**15 + 18_000 * 200_000_000, 200_000_000))
-    packed = encode_block(Block(rounds=(), series=(Series(labels_of("m", {}), times, (1.0,) * len(times)),)))
+    packed = encode_block(Block(rounds=(), series=(Series(make_labels("m", {}), times, (1.0,) * len(times)),)))
     assert len(packed) < 5_000
 
 
@@ -92,7 +92,7 @@ def test_a_bomb_is_refused_unopened(golden) -> None:
     """A small block that unpacks to more than the limit is refused without holding what it unpacks to."""
     bomb = zlib.compress(b" " * 10_000_000)
     with pytest.raises(JournalDamaged) as raised:
-        decode_block(bomb, largest=1000)
+        decode_block(bomb, max_bytes=1000)
     assert str(raised.value) == golden
 
 
@@ -140,18 +140,18 @@ def test_damage_is_the_only_way_to_fail(junk: bytes, block: Block, place: int, f
 
 def test_joining_puts_the_pieces_of_a_series_together() -> None:
     """Series that go on in a later block become one; rounds are sorted by source."""
-    up = labels_of("up", {"member": "n1"})
+    up = make_labels("up", {"member": "n1"})
     first = Block(
         rounds=(Round(source="scrape", tick=1, start=1, end=2), Round(source="p", tick=1, start=1, end=2)),
         series=(Series(up, (1,), (1.0,)),),
     )
     second = Block(
         rounds=(Round(source="scrape", tick=3, start=3, end=4),),
-        series=(Series(up, (3,), (0.0,)), Series(labels_of("m", {}), (3,), (7.0,))),
+        series=(Series(up, (3,), (0.0,)), Series(make_labels("m", {}), (3,), (7.0,))),
     )
     samples = join_blocks([first, second])
     assert samples.named("up") == (Series(up, (1, 3), (1.0, 0.0)),)
-    assert samples.named("m") == (Series(labels_of("m", {}), (3,), (7.0,)),)
+    assert samples.named("m") == (Series(make_labels("m", {}), (3,), (7.0,)),)
     assert {source: [one.tick for one in rounds] for source, rounds in samples.rounds.items()} == {"scrape": [1, 3], "p": [1]}
     assert len(samples.named("")) == 2
 
@@ -163,7 +163,7 @@ def test_joining_nothing_gives_nothing() -> None:
 
 def test_joining_refuses_time_that_goes_back(golden) -> None:
     """The same block twice, or blocks in the wrong order, are damage: no sample may count double."""
-    block = Block(rounds=(), series=(Series(labels_of("up", {}), (1, 2), (1.0, 1.0)),))
+    block = Block(rounds=(), series=(Series(make_labels("up", {}), (1, 2), (1.0, 1.0)),))
     with pytest.raises(JournalDamaged) as raised:
         join_blocks([block, block])
     assert str(raised.value) == golden

@@ -9,9 +9,9 @@ import pytest
 
 from meshkit_chaos.campaign.log import InvocationLog
 from meshkit_chaos.clock import ManualClock
-from meshkit_chaos.environments.state import OpenRun, note_open_run, take_lease
+from meshkit_chaos.durable_files import make_folders, write_durably
+from meshkit_chaos.environments.state import OpenRun, save_open_run, take_lease
 from meshkit_chaos.errors import CannotRun, JournalUnwritable
-from meshkit_chaos.journal.durable import make_folders, write_durably
 from meshkit_chaos.journal.store import Journal
 
 
@@ -80,7 +80,7 @@ def test_a_file_that_cannot_be_replaced_stays_as_it_was(tmp_path: Path, monkeypa
     assert path.read_bytes() == b"old"
     assert list(tmp_path.iterdir()) == [path]
     with pytest.raises(CannotRun) as raised:
-        note_open_run(tmp_path, OpenRun(run="x"))
+        save_open_run(tmp_path, OpenRun(run="x"))
     assert str(raised.value) == golden
 
 

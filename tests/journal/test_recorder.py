@@ -8,11 +8,11 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from meshkit_chaos.journal.blocks import Block, join_blocks
-from meshkit_chaos.journal.recorder import Recorder, Sample
-from meshkit_chaos.journal.rows import MOST_HEADERS, Header, Headers, Row, Timed
+from meshkit_chaos.journal.sample_blocks import Block, join_blocks
+from meshkit_chaos.journal.sample_recorder import Recorder, Sample
+from meshkit_chaos.journal.sample_rows import MAX_CACHED_HEADERS, Header, HeaderCache, Row, TimedSamples
 from meshkit_chaos.journal.samples import Round, Samples
-from meshkit_chaos.promql.series import STALE, Labels, is_stale, labels_of
+from meshkit_chaos.promql.series import STALE, Labels, is_stale, make_labels
 
 
 def at(tick: int, *, source: str = "scrape", failed: dict[str, str] | None = None) -> Round:
@@ -20,7 +20,7 @@ def at(tick: int, *, source: str = "scrape", failed: dict[str, str] | None = Non
 
 
 def m(member: str, name: str = "m") -> Labels:
-    return labels_of(name, {"member": member})
+    return make_labels(name, {"member": member})
 
 
 def shown(recorder: Recorder, name: str) -> dict[str, list[tuple[int, float | str]]]:
@@ -125,7 +125,7 @@ def test_blocks_hold_everything_whenever_they_are_taken(
     recorder, blocks = Recorder(), list[Block | None]()
     for tick, (source, present, flush, value) in enumerate(history):
         samples: dict[str, list[Sample]] = {
-            member: [(labels_of(name, {"member": member, "probe": source}), value) for name in sorted(names)]
+            member: [(make_labels(name, {"member": member, "probe": source}), value) for name in sorted(names)]
             for member, names in present.items()
         }
         recorder.add(at(tick, source=source), samples)
@@ -161,7 +161,7 @@ def test_rows_give_what_single_samples_give(rounds: list[tuple[dict[str, list[tu
 
     What time does not allow is refused by both, at the same round; an end comes after whatever was stamped ahead of it.
     """
-    recorder, tick, headers = Recorder(), 0, Headers()
+    recorder, tick, headers = Recorder(), 0, HeaderCache()
     plain: dict[Labels, list[tuple[int, float]]] = {}
     present: dict[str, set[Labels]] = {}
     for members, look in rounds:
@@ -171,8 +171,8 @@ def test_rows_give_what_single_samples_give(rounds: list[tuple[dict[str, list[tu
             rows, time = [], start
             for step, several in steps:
                 time += step
-                rows.append(Row(time, headers.of(tuple(sorted(several))), [float(time)] * len(several)))
-            timed[member] = Timed(rows, tick - 1)
+                rows.append(Row(time, headers.get_or_create(tuple(sorted(several))), [float(time)] * len(several)))
+            timed[member] = TimedSamples(rows, tick - 1)
         for member in sorted(timed):
             found = timed[member]
             gone = present.get(member, set()) - {one for one, _, _ in found.samples}
@@ -196,17 +196,17 @@ def test_a_row_has_a_value_for_each_series() -> None:
     """A row of another length than its header is refused."""
     header = Header((m("n1", "a"), m("n1", "b")))
     with pytest.raises(ValueError, match="1 values"):
-        Recorder().add_timed(at(1), {"n1": Timed([Row(1, header, [1.0])], 1)})
+        Recorder().add_timed(at(1), {"n1": TimedSamples([Row(1, header, [1.0])], 1)})
 
 
 def test_series_that_come_and_go_for_ever_are_not_all_remembered() -> None:
     """Headers are forgotten when there are too many; what was recorded under them stays."""
-    headers, recorder = Headers(), Recorder()
-    first = headers.of((m("n1", "a"),))
-    assert headers.of((m("n1", "a"),)) is first
-    for number in range(MOST_HEADERS):
-        headers.of((m("n1", f"x{number}"),))
-    assert headers.of((m("n1", "a"),)) is not first
-    for tick, header in enumerate((first, headers.of((m("n1", "a"),))), 1):
-        recorder.add_timed(at(tick), {"n1": Timed([Row(tick, header, [1.0])], tick)})
+    headers, recorder = HeaderCache(), Recorder()
+    first = headers.get_or_create((m("n1", "a"),))
+    assert headers.get_or_create((m("n1", "a"),)) is first
+    for number in range(MAX_CACHED_HEADERS):
+        headers.get_or_create((m("n1", f"x{number}"),))
+    assert headers.get_or_create((m("n1", "a"),)) is not first
+    for tick, header in enumerate((first, headers.get_or_create((m("n1", "a"),))), 1):
+        recorder.add_timed(at(tick), {"n1": TimedSamples([Row(tick, header, [1.0])], tick)})
     assert list(recorder.named("a")[0].times) == [1, 2]

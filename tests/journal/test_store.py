@@ -19,8 +19,8 @@ from hypothesis import strategies as st
 from meshkit_chaos.clock import ManualClock
 from meshkit_chaos.errors import JournalDamaged, JournalUnwritable
 from meshkit_chaos.journal import events as ev
-from meshkit_chaos.journal.reading import read_record
-from meshkit_chaos.journal.store import CUT, JOURNAL, SAMPLES, Journal, read_journal, read_lines
+from meshkit_chaos.journal.record_reader import read_record
+from meshkit_chaos.journal.store import DAMAGED_TAIL, JOURNAL, SAMPLES, Journal, parse_lines, read_journal
 from thoroughness import examples
 
 EVENTS = (
@@ -53,7 +53,7 @@ def test_every_prefix_is_readable(tmp_path: Path) -> None:
     data = written(tmp_path / "run")
     ends = [0, *(place + 1 for place, byte in enumerate(data) if byte == ord("\n"))]
     for cut in range(len(data) + 1):
-        entries, good, damage = read_lines(data[:cut])
+        entries, good, damage = parse_lines(data[:cut])
         assert good == max(end for end in ends if end <= cut)
         assert len(entries) == ends.index(good)
         assert bool(damage) is (cut != good)
@@ -63,7 +63,7 @@ def test_every_prefix_is_readable(tmp_path: Path) -> None:
 @given(st.binary(max_size=200))
 def test_any_bytes_are_survived(data: bytes) -> None:
     """Whatever is in the file, reading raises nothing, and what is not a journal is said to be damaged."""
-    entries, good, damage = read_lines(data)
+    entries, good, damage = parse_lines(data)
     assert 0 <= good <= len(data)
     assert damage or (not data and not entries)
 
@@ -86,7 +86,7 @@ def test_any_bytes_are_survived(data: bytes) -> None:
 def test_garbage_ends_the_record_there(tmp_path: Path, line: bytes, said: str) -> None:
     """A line that cannot be read ends the record there; which one it is, and how many stand behind it, is said."""
     data = written(tmp_path / "run")
-    entries, good, (damage,) = read_lines(data + line + b'{"seq":5,"t":1,"event":{"kind":"x"}}\n')
+    entries, good, (damage,) = parse_lines(data + line + b'{"seq":5,"t":1,"event":{"kind":"x"}}\n')
     assert (len(entries), good) == (4, len(data))
     assert damage.startswith("line 5 ")
     assert said in damage
@@ -96,7 +96,7 @@ def test_garbage_ends_the_record_there(tmp_path: Path, line: bytes, said: str) -
 def test_a_line_that_is_missing_is_seen(tmp_path: Path, golden) -> None:
     """Where a line was taken out, the record ends before the gap."""
     lines = written(tmp_path / "run").splitlines(keepends=True)
-    entries, _, (damage,) = read_lines(b"".join((*lines[:1], *lines[2:])))
+    entries, _, (damage,) = parse_lines(b"".join((*lines[:1], *lines[2:])))
     assert len(entries) == 1
     assert damage == golden
 
@@ -105,7 +105,7 @@ def test_an_unknown_kind_is_kept(tmp_path: Path) -> None:
     """An event of a newer version is read as it stands, and what follows is read too."""
     data = written(tmp_path / "run")
     newer = b'{"seq":4,"t":9,"event":{"kind":"quantum.leap","far":[1,{"a":null}]}}\n'
-    entries, _, damage = read_lines(data + newer + b'{"seq":5,"t":9,"event":{"kind":"phase.entered","phase":"hold"}}\n')
+    entries, _, damage = parse_lines(data + newer + b'{"seq":5,"t":9,"event":{"kind":"phase.entered","phase":"hold"}}\n')
     assert damage == ()
     assert entries[4].event == ev.Unknown(kind="quantum.leap", data={"kind": "quantum.leap", "far": [1, {"a": None}]})
     assert entries[5].event == ev.PhaseEntered(phase="hold")
@@ -132,7 +132,7 @@ def test_a_takeover_cuts_the_torn_line_and_says_so(tmp_path: Path) -> None:
     assert damage == ()
     assert entries[4].event == ev.WriterChanged(writer="recover", pid=os.getpid(), cut=len(torn), reason="asked")
     assert [entry.seq for entry in entries] == list(range(6))
-    assert not (tmp_path / "run" / CUT).exists()
+    assert not (tmp_path / "run" / DAMAGED_TAIL).exists()
 
 
 def test_a_takeover_keeps_what_it_cuts_from_a_damaged_record(tmp_path: Path) -> None:
@@ -141,7 +141,7 @@ def test_a_takeover_keeps_what_it_cuts_from_a_damaged_record(tmp_path: Path) -> 
     rest = b"gar\xffbage\n" + lines[2] + lines[3]
     (tmp_path / "run" / JOURNAL).write_bytes(lines[0] + lines[1] + rest)
     Journal.take_over(tmp_path / "run", ManualClock(), writer="watchdog", reason="the runner died").close()
-    assert (tmp_path / "run" / CUT).read_bytes() == rest
+    assert (tmp_path / "run" / DAMAGED_TAIL).read_bytes() == rest
     assert len(read_journal(tmp_path / "run")[0]) == 3
 
 
@@ -149,11 +149,11 @@ def test_a_takeover_that_cannot_keep_what_it_cuts_says_so(tmp_path: Path) -> Non
     """Its caller goes on without a journal: an error that it does not expect would keep it from undoing."""
     data = written(tmp_path / "run") + b"garbage\n"
     (tmp_path / "run" / JOURNAL).write_bytes(data)
-    (tmp_path / "run" / CUT).mkdir()
+    (tmp_path / "run" / DAMAGED_TAIL).mkdir()
     with pytest.raises(JournalUnwritable):
         Journal.take_over(tmp_path / "run", ManualClock(), writer="watchdog", reason="the runner died")
     assert (tmp_path / "run" / JOURNAL).read_bytes() == data
-    (tmp_path / "run" / CUT).rmdir()
+    (tmp_path / "run" / DAMAGED_TAIL).rmdir()
     Journal.take_over(tmp_path / "run", ManualClock(), writer="recover", reason="asked").close()
 
 

@@ -12,9 +12,9 @@ from kept import EXPECTED, folders, judged
 
 from golden_files import check_golden
 from meshkit_chaos.journal import events as ev
-from meshkit_chaos.journal.reading import read_record
-from meshkit_chaos.journal.record import Record, fault_windows, outstanding, phase_spans
-from meshkit_chaos.journal.store import JOURNAL, read_lines
+from meshkit_chaos.journal.record import Record, fault_windows, outstanding_faults, phase_spans
+from meshkit_chaos.journal.record_reader import read_record
+from meshkit_chaos.journal.store import JOURNAL, parse_lines
 from meshkit_chaos.judge.judge import judge
 from meshkit_chaos.run.watchdog_main import earliest_deadline
 
@@ -48,7 +48,7 @@ def _cuts(data: bytes) -> Iterator[int]:
 def _beginning(folder: Path, cut: int, whole: Record) -> Record:
     """The record of a run whose machine stopped when ``cut`` bytes were on its disk."""
     data = (folder / JOURNAL).read_bytes()[:cut]
-    entries, _, damage = read_lines(data)
+    entries, _, damage = parse_lines(data)
     digest = hashlib.sha256(data).hexdigest()
     return Record(entries=tuple(entries), samples=whole.samples, damage=damage, digest=digest)
 
@@ -78,7 +78,7 @@ def test_every_beginning_says_what_is_to_be_undone(folder: Path) -> None:
     lines = (folder / JOURNAL).read_bytes().splitlines(keepends=True)
     in_force: dict[str, list[object]] = {}
     for count, line in enumerate(lines, start=1):
-        entries, _, _ = read_lines(b"".join(lines[:count]))
+        entries, _, _ = parse_lines(b"".join(lines[:count]))
         if len(entries) < count:
             return  # torn or altered from here on: what came before counts
         event = json.loads(line)["event"]
@@ -86,7 +86,7 @@ def test_every_beginning_says_what_is_to_be_undone(folder: Path) -> None:
             in_force[event["node"]] = event["undo"]
         if event["kind"] == "revert.done":
             in_force.pop(event["node"], None)
-        folded = outstanding(Record(entries=tuple(entries)))
+        folded = outstanding_faults(Record(entries=tuple(entries)))
         assert [window.node for window in folded] == list(reversed(in_force))
         for window in folded:
             said = [{"lever": type(call).__name__.lower(), "member": call.member} for call in window.undo]

@@ -9,7 +9,7 @@ from typing import Any
 from msgspec import structs
 from staged_run import T0, S, Staged, Value
 
-from meshkit_chaos.indicators import Facts, Follower, IndicatorPoint
+from meshkit_chaos.indicators import IndicatorPoint, IndicatorTracker, JournalFacts
 from meshkit_chaos.journal import events as ev
 from meshkit_chaos.journal.record import Record
 from meshkit_chaos.journal.samples import Samples
@@ -43,7 +43,10 @@ def _completed(event: ev.AnyEvent | ev.Unknown) -> ev.AnyEvent | ev.Unknown:
 
 def points(record: Record, query: str, good: str = "", **options: Any) -> list[IndicatorPoint]:
     band = Band.parse(good or ("== 0" if options.get("alert") or options.get("kind") else ">= -1"))
-    follower, facts = Follower(Indicator(name="watched", query=query, band=band, **options), {}), Facts(record.entries)
+    follower, facts = (
+        IndicatorTracker(Indicator(name="watched", query=query, band=band, **options), {}),
+        JournalFacts(record.entries),
+    )
     found = (follower.at(record.samples, one, facts) for one in record.samples.rounds_of("scrape"))
     return [point for point in found if point is not None]
 

@@ -12,8 +12,8 @@ from meshkit_chaos.faults import Kill, Pause, Resume, Start
 from meshkit_chaos.journal import events as ev
 from meshkit_chaos.journal.record import Record
 from meshkit_chaos.journal.samples import Round, Samples
-from meshkit_chaos.plan.model import Capabilities, HoldNode, InjectNode, Plan, RevertNode
-from meshkit_chaos.promql.series import STALE, Labels, Series, labels_of
+from meshkit_chaos.plan.plan_graph import Capabilities, HoldNode, InjectNode, Plan, RevertNode
+from meshkit_chaos.promql.series import STALE, Labels, Series, make_labels
 from meshkit_chaos.scenario.environment import EnvironmentDescription, MemberDescription
 from meshkit_chaos.scenario.model import BlastRadius, FaultStep, MembersPrerequisite, Rollback, Scenario, SteadyState, Target
 from meshkit_chaos.slo import Band, Duration, Indicator, Objective
@@ -197,7 +197,7 @@ class Staged:
     def _sample(self, kept: dict[Labels, tuple[list[int], list[float]]], name: str, value: Value, at: int) -> None:
         metric, _, inside = name.partition("{")
         for member in MEMBERS:
-            labels = labels_of(metric, {**dict(re.findall(r'(\w+)="([^"]*)"', inside)), "member": member, "instance": member})
+            labels = make_labels(metric, {**dict(re.findall(r'(\w+)="([^"]*)"', inside)), "member": member, "instance": member})
             given = None if self._silent(member, at) else value(member, at)
             if given is None and labels not in kept:
                 continue

@@ -13,8 +13,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 from staged_strikes import strike
 
-from meshkit_chaos.gate.exact_tests import fisher
-from meshkit_chaos.judge.blaming import LEVEL, blamed, by_chance
+from meshkit_chaos.gate.exact_statistics import fisher_p_value as fisher
+from meshkit_chaos.judge.failure_attribution import SIGNIFICANCE_LEVEL, attribute_failures
+from meshkit_chaos.judge.failure_attribution import fisher_p_value as by_chance
 from meshkit_chaos.scenario.model import Repeats
 
 ROOT = Path(__file__).parents[2]
@@ -43,14 +44,14 @@ def test_the_chance_is_that_of_the_gates_own_test(runs: int, control_runs: int, 
 @pytest.mark.parametrize(("without", "doing"), [((8, 8, 1), "mesh"), ((8, 1, 1), "open"), ((1, 1, 1), "fault")])
 def test_whose_doing_it_is(without: tuple[int, ...], doing: str) -> None:
     """Three of three runs failed. The mesh does it anyway where that is hardly more than it does without the fault."""
-    (blame,) = blamed([strike(1, took=8) for _ in range(3)], [strike(1, took=seconds) for seconds in without])
+    (blame,) = attribute_failures([strike(1, took=8) for _ in range(3)], [strike(1, took=seconds) for seconds in without])
     assert blame.doing == doing, blame.sentence
 
 
 def test_a_harmless_fault_is_blamed_at_most_as_often_as_stated(study: ModuleType) -> None:
     """Exactly, for every repeat plan up to twelve runs, though a plan stops early, and whatever the mesh does by itself."""
     plans = [Repeats(up_to=most, fail_at=at) for most in range(1, 13) for at in range(1, most + 1)]
-    assert max(study.blamed(plan, share / 20, share / 20) for plan in plans for share in range(21)) <= LEVEL
+    assert max(study.blamed(plan, share / 20, share / 20) for plan in plans for share in range(21)) <= SIGNIFICANCE_LEVEL
     assert study.blamed(Repeats(up_to=5, fail_at=3), 1.0, 0.0) == 1.0
 
 
@@ -59,7 +60,7 @@ def test_the_page_says_that_the_rate_is_kept(study: ModuleType) -> None:
     page = study.written()
     rows = re.findall(r"\| fail at (\d) of (\d) \| ([\d.]+) % \|", page)
     assert [(int(at), int(most)) for at, most, _ in rows] == [(plan.fail_at, plan.up_to) for plan in study.PLANS]
-    assert max(float(worst) / 100 for *_, worst in rows) <= LEVEL
+    assert max(float(worst) / 100 for *_, worst in rows) <= SIGNIFICANCE_LEVEL
     assert len(re.findall(r"^\| \d+ % of the time \|", page, re.MULTILINE)) == len(study.FLAPS)
     assert study.exact() in page
 

@@ -7,11 +7,11 @@ from collections.abc import Callable, Sequence
 import pytest
 from staged_run import ERRORS, MS, S, Staged
 
-from meshkit_chaos.indicators import Facts, Follower
-from meshkit_chaos.journal.recorder import Recorder
+from meshkit_chaos.indicators import IndicatorTracker, JournalFacts
+from meshkit_chaos.journal.sample_recorder import Recorder
 from meshkit_chaos.journal.samples import Round
-from meshkit_chaos.judge.indicators import series_of
-from meshkit_chaos.promql import labels_of
+from meshkit_chaos.judge.indicator_series import series_of
+from meshkit_chaos.promql import make_labels
 from meshkit_chaos.slo import Band, Indicator
 
 EVERY_MS = 200
@@ -19,8 +19,8 @@ EVERY_MS = 200
 
 def states(good: str, count: Callable[[int], float], late_ms: Sequence[int], *, where: str) -> set[str]:
     """Each scrape is delayed by so much. ``count`` is the counter at a time in ms."""
-    follower = Follower(Indicator(name="i", query="x_total", band=Band.parse(good), kind="event"), {})
-    recorder, facts, found = Recorder(), Facts(), set()
+    follower = IndicatorTracker(Indicator(name="i", query="x_total", band=Band.parse(good), kind="event"), {})
+    recorder, facts, found = Recorder(), JournalFacts(), set()
     facts.scrape_every = EVERY_MS * MS
     for number, late in enumerate(late_ms):
         tick, read = number * EVERY_MS * MS, (number * EVERY_MS + late) * MS
@@ -29,7 +29,7 @@ def states(good: str, count: Callable[[int], float], late_ms: Sequence[int], *, 
             source="scrape", tick=tick, start=start, end=read, **{"took" if where == "member" else "stalled": read - start}
         )
         recorder.add(
-            a_round, {"m": [(labels_of("x_total", {"member": "m"}), count((tick if where == "response" else read) // MS))]}
+            a_round, {"m": [(make_labels("x_total", {"member": "m"}), count((tick if where == "response" else read) // MS))]}
         )
         if point := follower.at(recorder, a_round, facts):
             found.add(point.state)

@@ -6,8 +6,8 @@ import random
 
 import pytest
 
-from meshkit_chaos.judge.dependence import ERROR, FEWEST, depends
-from meshkit_chaos.plan import drawn_moment
+from meshkit_chaos.judge.offset_dependence import MIN_INJECTIONS, SIGNIFICANCE_LEVEL, depends_on_offset
+from meshkit_chaos.plan import seeded_injection_offset
 from meshkit_chaos.slo import Duration
 
 WINDOW = Duration.parse("10s")
@@ -23,11 +23,11 @@ def told(strikes: int, *, cycle: float, scenarios: int, rises: float = 0, jumps:
     found = 0
     for _ in range(scenarios):
         seed, phase = draw.randrange(2**40), draw.random() * 10
-        moments = [drawn_moment(WINDOW, seed=seed + number).ns for number in range(strikes)]
+        moments = [seeded_injection_offset(WINDOW, seed=seed + number).ns for number in range(strikes)]
         late = [(moment / SECOND + phase) % cycle if cycle else draw.random() for moment in moments]
         late = [one - rises * at / strikes - jumps * (at > strikes * 0.6) for at, one in enumerate(late)]
         times = [int((8 - one + draw.random() * 0.9) * SECOND) for one in late]
-        found += depends(list(zip(moments, times, strict=True)), window=WINDOW.ns)
+        found += depends_on_offset(list(zip(moments, times, strict=True)), window=WINDOW.ns)
     return found
 
 
@@ -35,7 +35,7 @@ def told(strikes: int, *, cycle: float, scenarios: int, rises: float = 0, jumps:
 @pytest.mark.parametrize("strikes", [8, 12])
 def test_no_dependence_is_seldom_told(strikes: int, course: dict[str, float]) -> None:
     """The stated error rate holds, also where a mesh gets slower from run to run: 11 of 400 are what chance allows at 1 %."""
-    assert ERROR == 0.01
+    assert SIGNIFICANCE_LEVEL == 0.01
     assert told(strikes, cycle=0, scenarios=400, **course) <= 11
 
 
@@ -48,7 +48,7 @@ def test_a_lease_is_found() -> None:
 def test_too_little_tells_nothing() -> None:
     """Few strikes, or times that are all the same, are no evidence; and the same values always give the same answer."""
     rising = [(number * SECOND, number) for number in range(9)]
-    assert depends(rising, window=WINDOW.ns)
-    assert depends(rising[::-1], window=WINDOW.ns)
-    assert not depends(rising[: FEWEST - 1], window=WINDOW.ns)
-    assert not depends([(moment, 3) for moment, _ in rising], window=WINDOW.ns)
+    assert depends_on_offset(rising, window=WINDOW.ns)
+    assert depends_on_offset(rising[::-1], window=WINDOW.ns)
+    assert not depends_on_offset(rising[: MIN_INJECTIONS - 1], window=WINDOW.ns)
+    assert not depends_on_offset([(moment, 3) for moment, _ in rising], window=WINDOW.ns)

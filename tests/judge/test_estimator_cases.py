@@ -4,23 +4,30 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from meshkit_chaos.judge.estimator import Instant, MeasuredInterval, NotSeen, Question, deciding_interval, estimate
-from meshkit_chaos.judge.times import against_limit
+from meshkit_chaos.judge.recovery_objectives import compare_with_limit
+from meshkit_chaos.judge.recovery_time_estimator import (
+    MeasuredInterval,
+    NoOutageSeen,
+    Reading,
+    RecoveryQuery,
+    estimate_recovery,
+    required_sampling_interval,
+)
 from meshkit_chaos.judge.verdict import Measurement
 from meshkit_chaos.slo import Goodness
 
 STATES: dict[str, Goodness] = {".": "good", "X": "bad", "?": "unknown"}
-ASK = Question(kind="state", since=0, origin=(0, 2), limit=40, settle=20, watched=60, every=10, until=10_000, ended=0)
+ASK = RecoveryQuery(kind="state", since=0, origin=(0, 2), limit=40, settle=20, watched=60, every=10, until=10_000, ended=0)
 
 
-def rounds(text: str, *, first: int = -25) -> list[Instant]:
+def rounds(text: str, *, first: int = -25) -> list[Reading]:
     """One round for each character, every 10, taking 4; a blank is a round that is missing."""
     ticks = [(first + 10 * place, mark) for place, mark in enumerate(text)]
-    return [Instant(tick=tick, start=tick, end=tick + 4, state=STATES[mark], beyond=1.0) for tick, mark in ticks if mark != " "]
+    return [Reading(tick=tick, start=tick, end=tick + 4, state=STATES[mark], beyond=1.0) for tick, mark in ticks if mark != " "]
 
 
-def measured(text: str, question: Question = ASK) -> MeasuredInterval:
-    found = estimate(rounds(text), question)
+def measured(text: str, question: RecoveryQuery = ASK) -> MeasuredInterval:
+    found = estimate_recovery(rounds(text), question)
     assert isinstance(found, MeasuredInterval)
     return found
 
@@ -33,7 +40,7 @@ def test_the_interval_reaches_from_the_last_bad_to_the_first_good_round() -> Non
     assert found.measurement.resolution == 14
     assert (found.measurement.onset, found.measurement.flaps, found.measurement.lost) == (5, 0, 20)
     assert found.measurement.overshoot == 1.0
-    assert against_limit(found.measurement) == "pass"
+    assert compare_with_limit(found.measurement) == "pass"
 
 
 def test_unknown_rounds_move_the_upper_end_only() -> None:
@@ -65,16 +72,16 @@ def test_a_missing_end_is_unknown() -> None:
 
 def test_an_open_interval_fails_only_if_the_limit_has_surely_passed() -> None:
     """Bad beyond the limit is a fail however it ends; before it, nothing is decided."""
-    assert against_limit(measured("...XXXXXXX").measurement) == "fail"
-    assert against_limit(measured("...XX").measurement) == "inconclusive"
-    assert against_limit(measured("...XX????????").measurement) == "inconclusive"
+    assert compare_with_limit(measured("...XXXXXXX").measurement) == "fail"
+    assert compare_with_limit(measured("...XX").measurement) == "inconclusive"
+    assert compare_with_limit(measured("...XX????????").measurement) == "inconclusive"
 
 
 def test_bad_before_the_injection_is_not_the_fault_seen() -> None:
     """Only a bad round that began after the injection shows that the indicator saw the fault."""
-    found = estimate(rounds("X.X........"), ASK)  # the last of them at -5 to -1
-    assert isinstance(found, NotSeen)
-    assert estimate(rounds(""), ASK) == NotSeen(instants=0, unknown=0, resolution=0, window=(0, 0))
+    found = estimate_recovery(rounds("X.X........"), ASK)  # the last of them at -5 to -1
+    assert isinstance(found, NoOutageSeen)
+    assert estimate_recovery(rounds(""), ASK) == NoOutageSeen(instants=0, unknown=0, resolution=0, window=(0, 0))
 
 
 def test_without_a_required_disturbance_the_resolution_is_the_answer() -> None:
@@ -111,10 +118,10 @@ def test_recovery_before_the_revert_is_nothing() -> None:
 def test_the_last_bad_span_holds_the_last_event() -> None:
     """For an event indicator recovery lies in the last bad span itself."""
     spans = [
-        Instant(tick=tick, start=tick - 10, end=tick + 4, state="bad" if tick in (15, 25) else "good")
+        Reading(tick=tick, start=tick - 10, end=tick + 4, state="bad" if tick in (15, 25) else "good")
         for tick in range(-25, 90, 10)
     ]
-    found = estimate(spans, replace(ASK, kind="event"))
+    found = estimate_recovery(spans, replace(ASK, kind="event"))
     assert isinstance(found, MeasuredInterval)
     assert found.measurement.recovered == (15, 29)
     assert found.measurement.overshoot is None
@@ -126,7 +133,7 @@ def _interval(lo: int, hi: int | None, limit: int) -> Measurement:
 
 def test_the_interval_that_would_decide() -> None:
     """Half of the larger side, less what no sampling can narrow; none where that leaves nothing or nothing is open."""
-    assert deciding_interval(_interval(10, 50, 20), fixed=5) == 10
-    assert deciding_interval(_interval(10, 50, 20), fixed=15) is None
-    assert deciding_interval(_interval(10, None, 20), fixed=0) is None
-    assert deciding_interval(_interval(10, 15, 20), fixed=0) is None
+    assert required_sampling_interval(_interval(10, 50, 20), fixed=5) == 10
+    assert required_sampling_interval(_interval(10, 50, 20), fixed=15) is None
+    assert required_sampling_interval(_interval(10, None, 20), fixed=0) is None
+    assert required_sampling_interval(_interval(10, 15, 20), fixed=0) is None

@@ -8,7 +8,13 @@ from random import Random
 
 import pytest
 
-from meshkit_chaos.judge.estimator import Instant, MeasuredInterval, NotSeen, Question, estimate
+from meshkit_chaos.judge.recovery_time_estimator import (
+    MeasuredInterval,
+    NoOutageSeen,
+    Reading,
+    RecoveryQuery,
+    estimate_recovery,
+)
 from meshkit_chaos.slo import Goodness
 from thoroughness import examples
 
@@ -22,8 +28,8 @@ class World:
 
     outages: tuple[tuple[int, int], ...]
     injected: int
-    question: Question
-    instants: tuple[Instant, ...]
+    question: RecoveryQuery
+    instants: tuple[Reading, ...]
     longest_round: int
 
     @property
@@ -41,7 +47,7 @@ def _reading(rng: Random, looks: list[int], outages: tuple[tuple[int, int], ...]
     return "bad" if (any(bad) if rng.random() < 0.5 else all(bad)) else "good"
 
 
-def _rounds(rng: Random, *, until: int, outages: tuple[tuple[int, int], ...], unknown: float, dropped: float) -> list[Instant]:
+def _rounds(rng: Random, *, until: int, outages: tuple[tuple[int, int], ...], unknown: float, dropped: float) -> list[Reading]:
     length = rng.choice([0, EVERY // 10, EVERY // 2, EVERY])
     tick, out = -8 * EVERY - rng.randrange(EVERY), []
     while tick < until:
@@ -49,16 +55,16 @@ def _rounds(rng: Random, *, until: int, outages: tuple[tuple[int, int], ...], un
         end = start + (rng.randint(0, length) if length else 0)
         looks = [start, end, rng.randint(start, end)]
         state: Goodness = "unknown" if rng.random() < unknown else _reading(rng, looks, outages)
-        out.append(Instant(tick=tick, start=start, end=end, state=state))
+        out.append(Reading(tick=tick, start=start, end=end, state=state))
         tick += EVERY * (rng.randint(2, 12) if rng.random() < dropped else 1)
     return out
 
 
-def _question(rng: Random, *, recover_after: int = 0) -> Question:
+def _question(rng: Random, *, recover_after: int = 0) -> RecoveryQuery:
     acting = rng.choice([0, 1, EVERY // 3, 3 * EVERY])
     limit = rng.randint(2 * EVERY, 25 * EVERY)
     settle = rng.choice([0, EVERY, 5 * EVERY])
-    return Question(
+    return RecoveryQuery(
         kind="state",
         since=0,
         origin=(recover_after, recover_after + acting),
@@ -93,8 +99,8 @@ def _world(seed: int, *, outages: int = 1, least: int, unknown: float, dropped: 
 
 
 def _holds(world: World, seed: int) -> None:
-    found = estimate(world.instants, world.question)
-    if isinstance(found, NotSeen):
+    found = estimate_recovery(world.instants, world.question)
+    if isinstance(found, NoOutageSeen):
         return
     measured = found.measurement
     assert measured.lo <= world.truth, f"seed {seed}: {measured} starts after the truth {world.truth}"
@@ -125,7 +131,7 @@ def test_a_shorter_outage_is_contained_or_not_seen() -> None:
         world = _world(seed, least=0, unknown=0.05, dropped=0.05)
         world = replace(world, outages=((world.outages[0][0], world.outages[0][0] + Random(seed).randrange(2 * EVERY)),))
         _holds(_resampled(world, seed), seed)
-        seen += isinstance(estimate(_resampled(world, seed).instants, world.question), MeasuredInterval)
+        seen += isinstance(estimate_recovery(_resampled(world, seed).instants, world.question), MeasuredInterval)
     assert DRAWS // 5 < seen < DRAWS
 
 
@@ -141,7 +147,7 @@ def test_without_unknown_rounds_an_outage_of_two_rounds_is_always_seen() -> None
     """With every round known, an outage of two rounds and their length is measured, never 'not seen'."""
     for seed in range(DRAWS):
         world = _world(seed, least=4 * EVERY + EVERY // 2, unknown=0, dropped=0)
-        assert isinstance(estimate(world.instants, world.question), MeasuredInterval), f"seed {seed}"
+        assert isinstance(estimate_recovery(world.instants, world.question), MeasuredInterval), f"seed {seed}"
 
 
 def test_the_interval_is_as_narrow_as_promised() -> None:
@@ -149,8 +155,8 @@ def test_the_interval_is_as_narrow_as_promised() -> None:
     decided = 0
     for seed in range(DRAWS):
         world = _world(seed, least=4 * EVERY, unknown=0.1 if seed % 2 else 0, dropped=0)
-        found = estimate(world.instants, world.question)
-        if isinstance(found, NotSeen) or found.measurement.hi is None:
+        found = estimate_recovery(world.instants, world.question)
+        if isinstance(found, NoOutageSeen) or found.measurement.hi is None:
             continue
         states = [instant.state for instant in world.instants if instant.end >= 0]
         last_bad = len(states) - 1 - states[::-1].index("bad")
@@ -162,7 +168,7 @@ def test_the_interval_is_as_narrow_as_promised() -> None:
     assert decided > DRAWS // 3
 
 
-def _spans(seed: int, world: World) -> tuple[Instant, ...]:
+def _spans(seed: int, world: World) -> tuple[Reading, ...]:
     """The same world seen through an error counter: events all through the outages, the last one at their very end."""
     rng = Random(seed)
     events = sorted(moment for begin, end in world.outages for moment in (*range(begin, end, EVERY // 4), end))
@@ -173,7 +179,7 @@ def _spans(seed: int, world: World) -> tuple[Instant, ...]:
         known = "unknown" not in (earlier.state, later.state)
         happened = any(before < event <= after for event in events)
         state: Goodness = ("bad" if happened else "good") if known else "unknown"
-        out.append(Instant(tick=later.tick, start=earlier.start, end=later.end, state=state))
+        out.append(Reading(tick=later.tick, start=earlier.start, end=later.end, state=state))
     return tuple(out)
 
 
@@ -196,7 +202,7 @@ def test_recovery_is_counted_from_the_revert() -> None:
         question = replace(world.question, origin=(begun, begun + acting), watched=0, settle=0)
         world = replace(world, question=question, injected=rng.randint(begun, begun + acting))
         _holds(world, seed)
-        found = estimate(world.instants, question)
+        found = estimate_recovery(world.instants, question)
         before += isinstance(found, MeasuredInterval) and found.measurement.hi == 0
     assert before > DRAWS // 20
 
@@ -206,9 +212,9 @@ def test_with_flaps_allowed_the_first_sustained_stretch_is_contained() -> None:
     for seed in range(DRAWS):
         world = _world(seed, outages=3, least=4 * EVERY + EVERY // 2, unknown=0.05, dropped=0)
         question = replace(world.question, flaps_allowed=True, settle=5 * EVERY)
-        found = estimate(world.instants, question)
+        found = estimate_recovery(world.instants, question)
         gaps = [later[0] - earlier[1] for earlier, later in pairwise(world.outages)]
-        if isinstance(found, NotSeen) or any(abs(gap - question.settle) < 3 * EVERY for gap in gaps):
+        if isinstance(found, NoOutageSeen) or any(abs(gap - question.settle) < 3 * EVERY for gap in gaps):
             continue
         first = next((i for i, gap in enumerate(gaps) if gap > question.settle), len(gaps))
         truth = world.outages[first][1] - world.injected

@@ -10,11 +10,11 @@ from staged_run import CONVERGE, DESCRIBED, ONE_LEADER, T0, S, Staged, numbered,
 
 from meshkit_chaos.journal import events as ev
 from meshkit_chaos.journal.record import Record
-from meshkit_chaos.journal.recorder import Recorder
+from meshkit_chaos.journal.sample_recorder import Recorder
 from meshkit_chaos.journal.samples import Round, Samples
-from meshkit_chaos.judge.indicators import near_names, series_of, settings_of
+from meshkit_chaos.judge.indicator_series import evaluation_settings, missing_metrics_hint, series_of
 from meshkit_chaos.judge.judge import judge
-from meshkit_chaos.promql import labels_of
+from meshkit_chaos.promql import make_labels
 from meshkit_chaos.slo import Band, Indicator
 
 WARNING = "the metrics source warns that its response may be incomplete: No StoreAPIs matched"
@@ -53,9 +53,9 @@ def test_the_servers_version_decides_how_queries_are_evaluated() -> None:
     """The recorded range boundaries are used again when an old run is judged."""
     staged = Staged()
     record = Record(entries=numbered([*staged.events(), (14 * S, DESCRIBED)]), samples=staged.samples())
-    assert settings_of(record, "scrape").range_boundaries == "closed"
-    assert settings_of(record, "writes").range_boundaries == "left-open"
-    assert settings_of(staged.record(), "scrape").range_boundaries == "left-open"
+    assert evaluation_settings(record, "scrape").range_boundaries == "closed"
+    assert evaluation_settings(record, "writes").range_boundaries == "left-open"
+    assert evaluation_settings(staged.record(), "scrape").range_boundaries == "left-open"
 
 
 def test_near_names_of_the_server_are_suggested(golden) -> None:
@@ -63,7 +63,7 @@ def test_near_names_of_the_server_are_suggested(golden) -> None:
     staged = Staged()
     missing = ev.MetricMissing(source="scrape", metric="is_leadr", near=("etcd_server_is_leader",))
     record = Record(entries=numbered([*staged.events(), (14 * S, missing)]), samples=staged.samples())
-    assert near_names(record, "sum(is_leadr)") == golden
+    assert missing_metrics_hint(record, "sum(is_leadr)") == golden
     assert CONVERGE.indicator == "one-leader"
 
 
@@ -72,8 +72,11 @@ def test_what_a_rule_says_is_as_old_as_the_scrapes_behind_it() -> None:
     recorder = Recorder()
     for number in range(1, 5):
         tick = T0 + number * S
-        samples = [(labels_of("mesh:leads:sum", {}), float(number)), (labels_of("scrape_duration_seconds", {}), 0.1 * number)]
-        own = {"m1": [(labels_of("leads", {"member": "m1"}), 1.0)]}
+        samples = [
+            (make_labels("mesh:leads:sum", {}), float(number)),
+            (make_labels("scrape_duration_seconds", {}), 0.1 * number),
+        ]
+        own = {"m1": [(make_labels("leads", {"member": "m1"}), 1.0)]}
         recorder.add(Round(source="scrape", tick=tick, start=tick, end=tick, failed={}), {"": samples, **own})
     record = replace(with_events(Staged().record(), (0, DESCRIBED)), samples=recorder.samples())
     ruled = Indicator(name="ruled", query="mesh:leads:sum", band=Band.parse("== 1"))

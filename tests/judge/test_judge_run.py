@@ -13,10 +13,10 @@ from staged_run import CONVERGE, ERRORS, MS, ONE_LEADER, S, Staged, leader_kille
 from meshkit_chaos.journal import events as ev
 from meshkit_chaos.journal.record import Record
 from meshkit_chaos.journal.samples import Samples
+from meshkit_chaos.json_codec import encode
 from meshkit_chaos.judge.judge import judge
 from meshkit_chaos.judge.verdict import Finding, Verdict
 from meshkit_chaos.slo import Duration
-from meshkit_chaos.slo.codec import encode
 from thoroughness import examples
 
 

@@ -11,13 +11,13 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from staged_run import DESCRIBED, MEMBERS, MS, T0, S, Staged, with_events
 
-from meshkit_chaos.indicators import Facts
+from meshkit_chaos.indicators import JournalFacts
 from meshkit_chaos.journal.record import Record
-from meshkit_chaos.journal.recorder import MemberSamples, Recorder, Sample
+from meshkit_chaos.journal.sample_recorder import MemberSamples, Recorder, Sample
 from meshkit_chaos.journal.samples import Round
-from meshkit_chaos.judge.indicators import series_of
-from meshkit_chaos.promql import labels_of
-from meshkit_chaos.run.live_indicators import Sight
+from meshkit_chaos.judge.indicator_series import series_of
+from meshkit_chaos.promql import make_labels
+from meshkit_chaos.run.live_indicators import LiveIndicators
 from meshkit_chaos.slo import Band, Duration, Indicator, Probe, TcpCheck
 
 PROBE = Probe(name="writes", check=TcpCheck(address="x:1"), every=Duration(2 * S), timeout=Duration(S))
@@ -54,7 +54,7 @@ def arrivals(draw: Random, *, source: str, every: int, values: Callable[[str], d
         end = start + draw.choice([MS, 100 * MS, every // 2])
         failed = {member: "time-out" for member in MEMBERS if draw.random() < 0.1}
         samples = {
-            member: [(labels_of(name, labels(member, source)), value) for name, value in values(member).items()]
+            member: [(make_labels(name, labels(member, source)), value) for name, value in values(member).items()]
             for member in MEMBERS
             if member not in failed
         }
@@ -70,9 +70,9 @@ def arrivals(draw: Random, *, source: str, every: int, values: Callable[[str], d
 def ruled(draw: Random, tick: int) -> list[Sample]:
     """What a server that scrapes says of the members together, by rules that it evaluated some time before."""
     return [
-        (labels_of("mesh:x:sum", {}), draw.choice([0.0, 1.0, 1.0])),
-        (labels_of("mesh:errors", {}), float(tick // (3 * S))),
-        (labels_of("scrape_duration_seconds", {}), draw.choice([0.01, 0.2])),
+        (make_labels("mesh:x:sum", {}), draw.choice([0.0, 1.0, 1.0])),
+        (make_labels("mesh:errors", {}), float(tick // (3 * S))),
+        (make_labels("scrape_duration_seconds", {}), draw.choice([0.01, 0.2])),
     ]
 
 
@@ -100,8 +100,8 @@ def test_the_engine_sees_what_the_judge_says(seed: int, fault: str, *, server: b
     late = draw.choice([0, 30 * MS])  # until the engine gets to look at a round that is over
     staged = Staged(indicators=INDICATORS, fault=fault)
     journal = with_events(staged.record(), (S // 4, DESCRIBED)) if server else staged.record()
-    recorder, facts = Recorder(), Facts()
-    sight = Sight(staged.scenario, recorder, facts, tripped=lambda name, detail: None)
+    recorder, facts = Recorder(), JournalFacts()
+    sight = LiveIndicators(staged.scenario, recorder, facts, on_trip=lambda name, detail: None)
     written = iter(journal.entries)
     entry = next(written, None)
     both = arrivals(draw, source="scrape", every=500 * MS, values=scraped(draw))

@@ -7,8 +7,8 @@ from hypothesis import strategies as st
 from msgspec import structs
 from staged_strikes import SECOND, WINDOW, strike
 
-from meshkit_chaos.judge.moments import longest_gap, struck
-from meshkit_chaos.judge.repeats import join
+from meshkit_chaos.judge.offset_coverage import longest_gap, summarize_injections
+from meshkit_chaos.judge.repeat_decision import combine_runs
 from meshkit_chaos.judge.verdict import Finding, Measurement, Verdict, VerdictName
 from meshkit_chaos.scenario.model import Repeats
 
@@ -16,7 +16,7 @@ from meshkit_chaos.scenario.model import Repeats
 def test_the_sentence_names_moments_times_and_what_was_left_out(golden) -> None:
     """Five strikes over ten seconds: the shortest and the longest time, the worst with its moment, and the longest stretch."""
     runs = [strike(at, took=took) for at, took in ((6.2, 3.2), (2.4, 7.9), (8.6, 5.2), (4.6, 4.0), (0.5, 5.1))]
-    found = struck(runs)
+    found = summarize_injections(runs)
     assert found is not None
     assert [one.moment for one in found.strikes] == sorted(one.moment for one in found.strikes)
     assert found.sentence == golden
@@ -24,7 +24,7 @@ def test_the_sentence_names_moments_times_and_what_was_left_out(golden) -> None:
 
 def test_a_pass_names_what_it_says_nothing_of(golden) -> None:
     """One strike covers one moment, and the joined verdict tells the rest of the window."""
-    joined = join("x", [strike(6.2, took=3.2)], Repeats())
+    joined = combine_runs("x", [strike(6.2, took=3.2)], Repeats())
     assert joined.verdict == "pass"
     assert joined.struck is not None
     assert joined.struck.sentence == golden
@@ -34,8 +34,8 @@ def test_runs_that_decided_nothing_cover_nothing() -> None:
     """Neither an invalid run nor one without a window counts as a strike."""
     undecided = structs.replace(strike(5, took=1), verdict="invalid")
     outside = structs.replace(strike(5, took=1), moment=None, spread=None)
-    assert struck([undecided, outside]) is None
-    found = struck([undecided, strike(1, took=1)])
+    assert summarize_injections([undecided, outside]) is None
+    found = summarize_injections([undecided, strike(1, took=1)])
     assert found is not None
     assert len(found.strikes) == 1
 
@@ -43,14 +43,14 @@ def test_runs_that_decided_nothing_cover_nothing() -> None:
 def test_moments_that_were_struck_without_a_verdict_are_told(golden) -> None:
     """They were replaced by runs at other moments, and may be the worst of all."""
     open_one = structs.replace(strike(0.5, took=5.1), verdict="inconclusive")
-    found = struck([open_one, strike(3, took=3)])
+    found = summarize_injections([open_one, strike(3, took=3)])
     assert found is not None
     assert found.sentence == golden
 
 
 def test_a_mesh_that_never_came_back_is_the_worst(golden) -> None:
     """A time whose end was not seen is told as more than what was seen."""
-    found = struck([strike(1, took=3), strike(4, took=6, seen=False)])
+    found = summarize_injections([strike(1, took=3), strike(4, took=6, seen=False)])
     assert found is not None
     assert found.sentence == golden
 
@@ -61,7 +61,9 @@ def test_the_tightest_objective_is_told_and_named_where_there_are_several(golden
         about="objective", id="writes", verdict="pass", sentence="s",
         measured=Measurement(lo=0, hi=6 * SECOND, limit=60 * SECOND, resolution=1, window=(0, 1)),
     )  # fmt: skip
-    found = struck([structs.replace(run, findings=(looser, *run.findings)) for run in (strike(1, took=3), strike(2, took=3))])
+    found = summarize_injections(
+        [structs.replace(run, findings=(looser, *run.findings)) for run in (strike(1, took=3), strike(2, took=3))]
+    )
     assert found is not None
     assert (found.objective, found.limit) == ("converge-one-leader", 5 * SECOND)
     assert found.sentence == golden
@@ -70,11 +72,11 @@ def test_the_tightest_objective_is_told_and_named_where_there_are_several(golden
 def test_a_sawtooth_depends_on_the_moment_and_chosen_moments_are_no_evidence(golden) -> None:
     """A lease that is renewed every 5 s is told, unless the moments were chosen by what others came to."""
     runs = [strike(number * 0.61803 % 1 * 10, took=8 - (number * 0.61803 % 1 * 10) % 5) for number in range(1, 13)]
-    found = struck(runs)
+    found = summarize_injections(runs)
     assert found is not None
     assert found.depends
     assert found.sentence == golden
-    chosen = struck([structs.replace(run, aimed=True) for run in runs])
+    chosen = summarize_injections([structs.replace(run, aimed=True) for run in runs])
     assert chosen is not None
     assert not chosen.depends
 
@@ -91,4 +93,4 @@ def test_verdicts_without_a_window_are_as_before() -> None:
     """Where nothing is spread, the joined verdict has no strikes."""
     verdicts: list[VerdictName] = ["pass", "fail"]
     runs: list[Verdict] = [structs.replace(strike(1, took=1), moment=None, spread=None, verdict=one) for one in verdicts]
-    assert join("x", runs, Repeats(up_to=2, fail_at=1)).struck is None
+    assert combine_runs("x", runs, Repeats(up_to=2, fail_at=1)).struck is None

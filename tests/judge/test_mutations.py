@@ -9,14 +9,14 @@ from msgspec import structs
 from staged_run import CONVERGE, ERRORS, MS, ONE_LEADER, S, Staged, leader_killed
 
 from meshkit_chaos.judge.judge import judge
-from meshkit_chaos.judge.mutations import MUTATIONS, Mutant, mutants
+from meshkit_chaos.judge.objective_mutations import MUTATIONS, Mutant, evaluate_mutants
 from meshkit_chaos.slo import Band, Duration, Indicator, Objective
 
 TIMED = ["never recovers", "recovers late", "vanishes", "is NaN", "stays flat", "is not sampled"]
 
 
 def by_name(staged: Staged) -> dict[str, Mutant]:
-    return {mutant.mutation: mutant for mutant in mutants(staged.record())}
+    return {mutant.mutation: mutant for mutant in evaluate_mutants(staged.record())}
 
 
 def with_query(query: str, band: str = "== 1") -> Staged:
@@ -105,28 +105,28 @@ def test_only_green_key_objectives_are_tried() -> None:
     informational = Staged(objectives=(structs.replace(CONVERGE, informational=True),))
     assert by_name(informational) == {}
     empty = replace(Staged().record(), entries=())
-    assert list(mutants(empty)) == []
+    assert list(evaluate_mutants(empty)) == []
 
 
 def test_todays_objectives_can_be_tried() -> None:
     """With another scenario, its objectives are tried instead of the recorded ones."""
     staged = Staged()
     changed = structs.replace(staged.scenario, objectives=(structs.replace(CONVERGE, id="other", within=Duration(4 * S)),))
-    assert {mutant.objective for mutant in mutants(staged.record(), scenario=changed)} == {"other"}
+    assert {mutant.objective for mutant in evaluate_mutants(staged.record(), scenario=changed)} == {"other"}
 
 
 def test_the_record_is_left_as_it_is() -> None:
     """Distorting changes nothing of the record: it is judged as before."""
     record = Staged().record()
     before = judge(record)
-    list(mutants(record))
+    list(evaluate_mutants(record))
     assert judge(record) == before
 
 
 def test_an_unreadable_query_is_left_alone() -> None:
     """A query that cannot be read has no passing objective, so there is nothing to try."""
     broken = Indicator(name="one-leader", query="sum(", band=Band.parse("== 1"))
-    assert list(mutants(Staged(indicators=(broken,)).record())) == []
+    assert list(evaluate_mutants(Staged(indicators=(broken,)).record())) == []
 
 
 def test_every_distortion_is_described() -> None:

@@ -8,7 +8,14 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from meshkit_chaos.judge.phrases import at_least, at_most, listed, say, say_between, say_share
+from meshkit_chaos.text_formatting import (
+    format_duration,
+    format_interval,
+    format_list,
+    format_lower_bound,
+    format_share,
+    format_upper_bound,
+)
 
 _UNITS = {"s": 10**9, "ms": 10**6, "µs": 10**3, "ns": 1}
 
@@ -30,7 +37,7 @@ _UNITS = {"s": 10**9, "ms": 10**6, "µs": 10**3, "ns": 1}
 )
 def test_three_significant_digits_in_one_unit(ns: int, text: str) -> None:
     """A duration is written with three digits in the unit that fits."""
-    assert say(ns) == text
+    assert format_duration(ns) == text
 
 
 @given(st.integers(1, 119 * 10**9))
@@ -41,13 +48,13 @@ def test_bounds_stay_true_when_they_are_rounded(ns: int) -> None:
         number, unit = text.split()
         return Decimal(number) * _UNITS[unit]
 
-    assert read(at_least(ns)) <= ns <= read(at_most(ns))
+    assert read(format_lower_bound(ns)) <= ns <= read(format_upper_bound(ns))
 
 
 def test_intervals_and_lists() -> None:
     """Intervals share the unit of their upper end; long lists are cut with a count."""
-    assert say_between(1_421_000_000, 1_629_000_000) == "1.42–1.63 s"
-    assert say_between(0, 1_629_000_000) == "0–1.63 s"
-    assert say_between(100 * 10**9, 130 * 10**9) == "100 s – 2 min 10 s"
-    assert listed(["a", "b", "c", "d", "e", "f"]) == "a, b, c, d and 2 more"
-    assert say_share(0.0123) == "1.23 %"
+    assert format_interval(1_421_000_000, 1_629_000_000) == "1.42–1.63 s"
+    assert format_interval(0, 1_629_000_000) == "0–1.63 s"
+    assert format_interval(100 * 10**9, 130 * 10**9) == "100 s – 2 min 10 s"
+    assert format_list(["a", "b", "c", "d", "e", "f"]) == "a, b, c, d and 2 more"
+    assert format_share(0.0123) == "1.23 %"

@@ -11,7 +11,7 @@ from staged_run import DESCRIBED, T0, S, Value, with_events
 
 from meshkit_chaos.journal.record import Record
 from meshkit_chaos.journal.samples import Samples
-from meshkit_chaos.promql import Series, labels_of
+from meshkit_chaos.promql import Series, make_labels
 
 PAGE: dict[str, Value] = {
     "ready": lambda member, at: 1.0,
@@ -123,7 +123,7 @@ WHOLE, EARLY, LATE = range(S, 14 * S, S), range(S, 4 * S, S), range(4 * S, 14 * 
 
 def scraped(target: dict[str, str], *metrics: str, times: range = WHOLE) -> list[Series]:
     ticks = tuple(T0 + at for at in times)
-    return [Series(labels_of(name, {**target, "member": "m2"}), ticks, (1.0,) * len(ticks)) for name in ("up", *metrics)]
+    return [Series(make_labels(name, {**target, "member": "m2"}), ticks, (1.0,) * len(ticks)) for name in ("up", *metrics)]
 
 
 @pytest.mark.parametrize(

@@ -9,12 +9,12 @@ from random import Random
 import pytest
 from staged_run import MEMBERS, MS, T0, Staged
 
-from meshkit_chaos.indicators import Facts, Follower
+from meshkit_chaos.indicators import IndicatorTracker, JournalFacts
 from meshkit_chaos.journal import events as ev
-from meshkit_chaos.journal.recorder import Recorder
+from meshkit_chaos.journal.sample_recorder import Recorder
 from meshkit_chaos.journal.samples import Round
-from meshkit_chaos.judge.indicators import series_of
-from meshkit_chaos.promql import labels_of
+from meshkit_chaos.judge.indicator_series import series_of
+from meshkit_chaos.promql import make_labels
 from meshkit_chaos.slo import Band, Indicator
 
 EVERY_MS, ROUNDS = 200, 70
@@ -58,12 +58,12 @@ def page(member, at_ms, outage):
         "ok": not down,
         "queue": 500 * down,
     }
-    return [(labels_of(name, {"member": member}), float(value)) for name, value in values.items()]
+    return [(make_labels(name, {"member": member}), float(value)) for name, value in values.items()]
 
 
 def states(indicator, outage, trouble="", during=(0, 0)):
     """The state of each round after the first three seconds, by its time in ms."""
-    follower, recorder, facts, found = Follower(indicator, {}), Recorder(), Facts(), {}
+    follower, recorder, facts, found = IndicatorTracker(indicator, {}), Recorder(), JournalFacts(), {}
     facts.scrape_every = EVERY_MS * MS
     for at in range(0, ROUNDS * EVERY_MS, EVERY_MS):
         troubled = trouble if during[0] <= at < during[1] else ""
@@ -109,7 +109,7 @@ def test_a_gap_that_cannot_change_the_state_leaves_it_known(name, gap_ms):
 
 def rounds_with(indicator, outage, schedule):
     """``schedule`` gives, for each round, its tick, its start, and when its samples were read (None: there are none), in ms."""
-    follower, recorder, facts, found = Follower(indicator, {}), Recorder(), Facts(), {}
+    follower, recorder, facts, found = IndicatorTracker(indicator, {}), Recorder(), JournalFacts(), {}
     facts.scrape_every = EVERY_MS * MS
     for tick, start, read in schedule:
         a_round = Round(source="scrape", tick=tick * MS, start=start * MS, end=max(tick, read or 0) * MS)

@@ -11,11 +11,19 @@ from hypothesis import strategies as st
 from msgspec import structs
 from staged_run import Staged
 
-from meshkit_chaos.judge.excusing import EXCUSED
 from meshkit_chaos.judge.exit_code import exit_code
-from meshkit_chaos.judge.invocation import invocation_verdict
-from meshkit_chaos.judge.judge import judge, refused
-from meshkit_chaos.judge.repeats import blame, chances, decide, decide_scenario, extra_runs, join, sees
+from meshkit_chaos.judge.invocation_verdict import build_invocation_verdict
+from meshkit_chaos.judge.judge import judge, not_run_verdict
+from meshkit_chaos.judge.repeat_decision import (
+    any_failure_probability,
+    combine_runs,
+    decide_repeats,
+    decide_scenario,
+    describe_sensitivity,
+    extra_runs,
+    failure_probability,
+)
+from meshkit_chaos.judge.shortage_exemption import EXCUSED
 from meshkit_chaos.judge.verdict import EnvironmentName, Finding, Verdict, VerdictName
 from meshkit_chaos.scenario.model import Repeats
 
@@ -26,7 +34,7 @@ PLANS = [Repeats(up_to=n, fail_at=k) for n in range(1, 8) for k in range(1, n + 
 def test_every_full_sequence_is_decided_and_by_the_counts(plan: Repeats) -> None:
     """After n counted runs every plan is decided: fail with k failures, pass with fewer; never both."""
     for runs in product(("pass", "fail"), repeat=plan.up_to):
-        decision = decide(plan, runs)
+        decision = decide_repeats(plan, runs)
         failures = runs.count("fail")
         assert decision.state == "decided"
         assert decision.verdict == ("fail" if failures >= plan.fail_at else "pass")
@@ -35,7 +43,7 @@ def test_every_full_sequence_is_decided_and_by_the_counts(plan: Repeats) -> None
 
 def _counted(plan: Repeats, runs: tuple[VerdictName, ...]) -> tuple[VerdictName, ...]:
     """The runs that a plan really makes: it stops when it is decided."""
-    return next(runs[:n] for n in range(1, len(runs) + 1) if decide(plan, runs[:n]).state == "decided")
+    return next(runs[:n] for n in range(1, len(runs) + 1) if decide_repeats(plan, runs[:n]).state == "decided")
 
 
 @pytest.mark.parametrize("plan", PLANS, ids=str)
@@ -45,15 +53,15 @@ def test_the_stated_chances_are_exact(plan: Repeats, p_fail: float) -> None:
     exact = sum(
         p_fail ** runs.count("fail") * (1 - p_fail) ** runs.count("pass")
         for runs in product(("pass", "fail"), repeat=plan.up_to)
-        if decide(plan, _counted(plan, runs)).verdict == "fail"
+        if decide_repeats(plan, _counted(plan, runs)).verdict == "fail"
     )
-    assert blame(plan, p_fail) == pytest.approx(exact, rel=1e-12)
+    assert failure_probability(plan, p_fail) == pytest.approx(exact, rel=1e-12)
 
 
 def test_what_a_plan_sees_is_said(golden) -> None:
     """The sentence carries the exact numbers, for one objective and for a selection."""
-    assert sees(Repeats(up_to=7, fail_at=2), objectives=30) == golden
-    assert chances(Repeats(up_to=7, fail_at=2), 0.02, objectives=30) == pytest.approx(0.21, abs=0.005)
+    assert describe_sensitivity(Repeats(up_to=7, fail_at=2), objectives=30) == golden
+    assert any_failure_probability(Repeats(up_to=7, fail_at=2), 0.02, objectives=30) == pytest.approx(0.21, abs=0.005)
 
 
 _ANY = st.sampled_from(["pass", "fail", "inconclusive", "invalid", "not-run"])
@@ -63,7 +71,7 @@ _ANY = st.sampled_from(["pass", "fail", "inconclusive", "invalid", "not-run"])
 @given(st.sampled_from(PLANS), st.lists(_ANY, max_size=12))
 def test_a_pass_has_enough_passes(plan: Repeats, runs: list[VerdictName]) -> None:
     """Whatever else ran: no decided pass without n-k+1 passes, no fail without k failures, and the extra budget is kept."""
-    decision = decide(plan, runs)
+    decision = decide_repeats(plan, runs)
     if decision.verdict == "pass":
         assert runs.count("pass") >= plan.up_to - plan.fail_at + 1
     if decision.verdict == "fail" and decision.state == "decided":
@@ -75,11 +83,11 @@ def test_a_pass_has_enough_passes(plan: Repeats, runs: list[VerdictName]) -> Non
 
 def test_runs_that_decide_nothing_have_a_budget_of_their_own() -> None:
     """One inconclusive run of a single-run plan is final; a repeated plan makes up for two, then it is inconclusive."""
-    assert decide(Repeats(), ["inconclusive"]).verdict == "inconclusive"
-    assert decide(Repeats(), ["invalid"]).verdict == "invalid"
+    assert decide_repeats(Repeats(), ["inconclusive"]).verdict == "inconclusive"
+    assert decide_repeats(Repeats(), ["invalid"]).verdict == "invalid"
     plan = Repeats(up_to=3, fail_at=2)
-    assert decide(plan, ["inconclusive", "pass", "invalid", "pass"]).verdict == "pass"
-    lost = decide(plan, ["inconclusive", "pass", "invalid", "inconclusive"])
+    assert decide_repeats(plan, ["inconclusive", "pass", "invalid", "pass"]).verdict == "pass"
+    lost = decide_repeats(plan, ["inconclusive", "pass", "invalid", "inconclusive"])
     assert (lost.state, lost.verdict) == ("decided", "inconclusive")
 
 
@@ -102,7 +110,9 @@ def test_a_pass_mentions_runs_whose_failure_was_excused(excused, last, golden) -
     """The runs that replaced them decide the verdict, and the reader still learns of the missed objective."""
     finding = Finding(about="objective", id="a", verdict="inconclusive", sentence=f"too slow; {EXCUSED}: a busy machine")
     busy = structs.replace(_run(0), verdict="inconclusive", findings=(finding,))
-    joined = join("s", [*[busy] * excused, _run(1, a="pass"), _run(2, a="pass"), _run(3, a=last)], Repeats(up_to=3, fail_at=1))
+    joined = combine_runs(
+        "s", [*[busy] * excused, _run(1, a="pass"), _run(2, a="pass"), _run(3, a=last)], Repeats(up_to=3, fail_at=1)
+    )
     assert (joined.verdict, joined.flaky) == (last, False)
     assert joined.sentence == golden
 
@@ -112,10 +122,10 @@ def test_objectives_are_decided_one_by_one() -> None:
     runs = [_run(1, a="fail", b="pass"), _run(2, a="pass", b="fail"), _run(3, a="pass", b="pass")]
     plan = Repeats(up_to=3, fail_at=2)
     assert decide_scenario(plan, runs[:2])[0].state == "continue"
-    joined = join("s", runs, plan)
+    joined = combine_runs("s", runs, plan)
     assert (joined.verdict, joined.flaky) == ("pass", True)
     assert joined.objectives == {"a": "pass", "b": "pass"}
-    assert join("s", [*runs[:2], _run(3, a="fail", b="pass")], plan).verdict == "fail"
+    assert combine_runs("s", [*runs[:2], _run(3, a="fail", b="pass")], plan).verdict == "fail"
 
 
 @dataclass(frozen=True)
@@ -131,20 +141,20 @@ class Said:
 def test_an_invocation_needs_everything_that_was_announced(golden) -> None:
     """All announced and passed is a pass; one missing, one undecided, none at all or an unannounced one is not."""
     good = _run(1, a="pass")
-    assert invocation_verdict("i", [Said("s")], [good], subject={}).verdict == "pass"
-    missing = invocation_verdict("i", [Said("s"), Said("t")], [good], subject={})
+    assert build_invocation_verdict("i", [Said("s")], [good], subject={}).verdict == "pass"
+    missing = build_invocation_verdict("i", [Said("s"), Said("t")], [good], subject={})
     assert missing.verdict == "inconclusive"
     assert missing.sentence == golden
     assert missing.scenarios[1].sentence == golden
-    assert invocation_verdict("i", [], [], subject={}).verdict == "inconclusive"
-    assert invocation_verdict("i", [], [good], subject={}).verdict == "inconclusive"
+    assert build_invocation_verdict("i", [], [], subject={}).verdict == "inconclusive"
+    assert build_invocation_verdict("i", [], [good], subject={}).verdict == "inconclusive"
     unfinished = Said("s", repeats=Repeats(up_to=3, fail_at=2))
-    assert invocation_verdict("i", [unfinished], [good], subject={}).verdict == "inconclusive"
+    assert build_invocation_verdict("i", [unfinished], [good], subject={}).verdict == "inconclusive"
 
 
 def test_any_fail_is_a_fail_of_the_invocation(golden) -> None:
     """A fail outweighs what is undecided."""
-    failed = invocation_verdict("i", [Said("t"), Said("s")], [_run(1, a="fail")], subject={})
+    failed = build_invocation_verdict("i", [Said("t"), Said("s")], [_run(1, a="fail")], subject={})
     assert failed.verdict == "fail"
     assert failed.sentence == golden
 
@@ -160,18 +170,18 @@ def test_exit_codes_follow_their_precedence() -> None:
     ]
     for environment, verdict, code in table:
         run = _run(1, environment=environment, a=verdict)
-        assert exit_code(invocation_verdict("i", [Said("s")], [run], subject={})) == code, (environment, verdict)
+        assert exit_code(build_invocation_verdict("i", [Said("s")], [run], subject={})) == code, (environment, verdict)
     for said in ("inconclusive", "invalid", "not-run"):
-        assert exit_code(invocation_verdict("i", [Said("s")], [_run(1, a=said)], subject={})) == 2
-    no_run = refused(Staged().scenario, run="r", reason="no lever kill", subject={})
+        assert exit_code(build_invocation_verdict("i", [Said("s")], [_run(1, a=said)], subject={})) == 2
+    no_run = not_run_verdict(Staged().scenario, run="r", reason="no lever kill", subject={})
     assert exit_code(no_run) == 2
     assert exit_code(judge(Staged().record())) == 0
 
 
 def test_a_refused_scenario_is_not_run() -> None:
     """A scenario that could not start is not-run in the invocation too, never silence."""
-    no_run = refused(Staged().scenario, run="r", reason="no lever kill", subject={"version": "1"})
-    joined = invocation_verdict("i", [Said("leader-killed")], [no_run], subject={})
+    no_run = not_run_verdict(Staged().scenario, run="r", reason="no lever kill", subject={"version": "1"})
+    joined = build_invocation_verdict("i", [Said("leader-killed")], [no_run], subject={})
     assert joined.scenarios[0].verdict == "not-run"
     assert joined.verdict == "inconclusive"
 
@@ -179,7 +189,7 @@ def test_a_refused_scenario_is_not_run() -> None:
 def test_a_scenario_that_was_not_run_says_why(golden) -> None:
     """The reason is in the scenario's own sentence: gates and summaries quote that, and not the run's findings."""
     scenario = Staged().scenario
-    run = refused(scenario, run="r1", reason="the native build failed: mesh-load", subject={})
-    joined = join(scenario.id, [run], scenario.repeats)
+    run = not_run_verdict(scenario, run="r1", reason="the native build failed: mesh-load", subject={})
+    joined = combine_runs(scenario.id, [run], scenario.repeats)
     assert joined.verdict == "not-run"
     assert joined.sentence == golden

@@ -6,7 +6,7 @@ from msgspec import structs
 from staged_run import ERRORS, MS, ONE_LEADER, T0, S, Staged, Value, leader_killed
 
 from meshkit_chaos.indicators import IndicatorPoint
-from meshkit_chaos.judge.indicators import beyond, near_names, series_of
+from meshkit_chaos.judge.indicator_series import distance_outside, missing_metrics_hint, series_of
 from meshkit_chaos.slo import Band, Duration, Probe, TcpCheck
 
 
@@ -119,16 +119,16 @@ def test_no_counter_at_all_is_unknown(golden) -> None:
 
 def test_how_far_out_of_the_band() -> None:
     """Overshoot is the distance to the nearer edge."""
-    assert beyond(Band.parse("== 1"), 3.0) == 2.0
-    assert beyond(Band.parse("between 1 and 3"), 5.5) == 2.5
-    assert beyond(Band.parse("between 1 and 3"), 0.5) == 0.5
-    assert beyond(Band.parse("<= 1"), 0.5) == 0.0
-    assert beyond(Band.parse("== 1"), None) == 0.0
+    assert distance_outside(Band.parse("== 1"), 3.0) == 2.0
+    assert distance_outside(Band.parse("between 1 and 3"), 5.5) == 2.5
+    assert distance_outside(Band.parse("between 1 and 3"), 0.5) == 0.5
+    assert distance_outside(Band.parse("<= 1"), 0.5) == 0.0
+    assert distance_outside(Band.parse("== 1"), None) == 0.0
 
 
 def test_near_names_of_what_was_never_recorded(golden) -> None:
     """Only names that were never recorded are named, with those that look alike."""
     record = Staged().record()
-    assert near_names(record, "sum(is_leader)") == ""
-    assert near_names(record, "sum(is_leadr)") == golden
-    assert near_names(record, "sum(") == ""
+    assert missing_metrics_hint(record, "sum(is_leader)") == ""
+    assert missing_metrics_hint(record, "sum(is_leadr)") == golden
+    assert missing_metrics_hint(record, "sum(") == ""

@@ -11,11 +11,11 @@ from hypothesis import strategies as st
 from msgspec import structs
 from staged_run import CONVERGE, MS, T0, S, Staged
 
-from meshkit_chaos.journal.recorder import Recorder
+from meshkit_chaos.journal.sample_recorder import Recorder
 from meshkit_chaos.journal.samples import Round
 from meshkit_chaos.judge.judge import judge
 from meshkit_chaos.judge.verdict import Finding
-from meshkit_chaos.promql import labels_of
+from meshkit_chaos.promql import make_labels
 from meshkit_chaos.slo import Band, Duration, Indicator, Probe, TcpCheck
 from thoroughness import examples
 
@@ -47,7 +47,7 @@ def judged(
         name = "probe_success" if source == "writes" else "x"
         value = 0.0 if KILLED + 5 * MS <= at + took // 2 < ends else 1.0
         a_round = Round(source=source, tick=T0 + at, start=T0 + at, end=T0 + at + took, failed={})
-        recorder.add(a_round, {"m2": [(labels_of(name, labels), value)]})
+        recorder.add(a_round, {"m2": [(make_labels(name, labels), value)]})
     verdict = judge(replace(staged.record(), samples=recorder.samples()))
     return next(finding for finding in verdict.findings if finding.id == objective.id)
 

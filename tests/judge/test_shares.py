@@ -14,7 +14,7 @@ from meshkit_chaos.journal import events as ev
 from meshkit_chaos.journal.record import PhaseSpan
 from meshkit_chaos.journal.samples import Samples
 from meshkit_chaos.judge.judge import judge
-from meshkit_chaos.judge.shares import LookSpan, Tolerance, measure, verdict_of
+from meshkit_chaos.judge.stay_objectives import SampleSpan, Tolerance, measure_state_share, share_verdict
 from meshkit_chaos.judge.verdict import Finding
 from meshkit_chaos.slo import Duration, Goodness, Objective, Ratio
 from thoroughness import examples
@@ -125,10 +125,10 @@ def test_knowing_more_never_contradicts_a_decision(states: list[Goodness], toler
     """Whatever unknown rounds turn out to be, a pass stays no fail and a fail stays a fail."""
 
     def verdict(known: list[Goodness]) -> str:
-        cells = [LookSpan(i * 10, i * 10 + 10, state, (i * 10, i * 10 + 1)) for i, state in enumerate(known)]
+        cells = [SampleSpan(i * 10, i * 10 + 10, state, (i * 10, i * 10 + 1)) for i, state in enumerate(known)]
         spans = [PhaseSpan(phase="hold", start=0, end=len(known) * 10, seq=0)]
-        share = measure(cells, spans, tolerance=Tolerance(given=tolerate * 10, every=10), allowed=allowed)
-        return verdict_of(share, any_good="good" in known)
+        share = measure_state_share(cells, spans, tolerance=Tolerance(given=tolerate * 10, every=10), allowed=allowed)
+        return share_verdict(share, any_good="good" in known)
 
     first = verdict(states)
     all_good: list[Goodness] = ["good" if state == "unknown" else state for state in states]

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from meshkit_chaos.indicators.rounds import absent_in
+from meshkit_chaos.indicators.round_completeness import expected_absent_members
 from meshkit_chaos.journal.record import FaultWindow
 from meshkit_chaos.journal.samples import Round
 
@@ -29,4 +29,6 @@ TIMEOUT, REFUSED, PROMETHEUS = "no whole answer within 200ms", "connection refus
 def test_a_missing_answer_is_a_fact_only_if_the_member_is_away(faults, cause, absent):
     """Otherwise the round is unknown."""
     windows = tuple(FaultWindow(node=name, fault=name, members=("m1",), undo=(), deadline=9, intended=0) for name in faults)
-    assert ("m1" in absent_in(windows, Round(source="scrape", tick=1, start=1, end=2, failed={"m1": cause}))) == absent
+    assert (
+        "m1" in expected_absent_members(windows, Round(source="scrape", tick=1, start=1, end=2, failed={"m1": cause}))
+    ) == absent

@@ -7,7 +7,7 @@ import pytest
 from meshkit_chaos.faults import Kill, Start
 from meshkit_chaos.journal import events as ev
 from meshkit_chaos.journal.record import Record
-from meshkit_chaos.judge.spans import spans_of
+from meshkit_chaos.judge.stay_phase_spans import find_phase_spans
 
 MS = 10**6
 
@@ -27,5 +27,5 @@ def test_the_wait_after_a_restart_is_its_hold_with_or_without_stalls(delay):
         (4400, ev.PhaseEntered(phase="settle")),
     ]
     record = Record(entries=tuple(ev.Entry(seq=seq, t=at * MS, event=event) for seq, (at, event) in enumerate(events)))
-    assert [span.end for span in spans_of(record, "hold")] == [4400 * MS]
-    assert [span.end for span in spans_of(record, "hold", without_stalls=True)] == [4400 * MS]
+    assert [span.end for span in find_phase_spans(record, "hold")] == [4400 * MS]
+    assert [span.end for span in find_phase_spans(record, "hold", without_stalls=True)] == [4400 * MS]

@@ -10,8 +10,8 @@ from thread_mesh.driver import Member, marked
 
 import meshkit_chaos
 from meshkit_chaos.cli.app import run
-from meshkit_chaos.run.recovery import read_facts
-from meshkit_chaos.scenario.kinds.table import KINDS, KindHome
+from meshkit_chaos.run.recovery import read_events
+from meshkit_chaos.scenario.kinds.registry import KINDS, KindPackages
 
 MESH = "{version: 1, name: few, kind: threads, members: [a, b, c], answer: hello}"
 SCENARIOS = """
@@ -31,7 +31,7 @@ scenarios:
 
 @pytest.fixture(autouse=True)
 def project(tmp_path, monkeypatch):
-    monkeypatch.setitem(KINDS, "threads", KindHome("thread_mesh", "thread_mesh"))
+    monkeypatch.setitem(KINDS, "threads", KindPackages("thread_mesh", "thread_mesh"))
     monkeypatch.setenv("MESHKIT_CHAOS_STATE", str(tmp_path / "state"))
     monkeypatch.chdir(tmp_path)
     Path("mesh.yaml").write_text(MESH)
@@ -44,7 +44,7 @@ def test_it_is_linted_planned_run_reported_and_recovered(capsys):
         assert run(command.split()) == 0, capsys.readouterr()
     assert "few (threads)" in Path("out/report.html").read_text()
     (journal,) = Path("out").rglob("journal.jsonl")
-    started = read_facts(journal.parent).started
+    started = read_events(journal.parent).started
     assert started.plan.environment.settings == {"answer": "hello"}
     assert not marked(started.run)
 

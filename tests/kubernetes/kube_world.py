@@ -19,15 +19,15 @@ import yaml
 
 from meshkit_chaos.campaign.results import read_results
 from meshkit_chaos.clock import SystemClock, ulid
+from meshkit_chaos.environments.command_allowlist import build_allowlist, environment_commands
 from meshkit_chaos.environments.kinds.driver import EnvironmentRequest
-from meshkit_chaos.environments.kinds.kubernetes.client.resources import Object
+from meshkit_chaos.environments.kinds.kubernetes.client.resources import KubeObject
 from meshkit_chaos.environments.kinds.kubernetes.driver import DRIVER
 from meshkit_chaos.environments.kinds.kubernetes.environment import KubernetesEnvironment
 from meshkit_chaos.environments.kinds.kubernetes.fake.behaviour import ClusterBehaviour
-from meshkit_chaos.environments.kinds.kubernetes.fake.cluster import FakeCluster, cluster_of_processes
-from meshkit_chaos.environments.kinds.kubernetes.lease import LASTING_S
+from meshkit_chaos.environments.kinds.kubernetes.fake.cluster import FakeCluster, process_backed_cluster
+from meshkit_chaos.environments.kinds.kubernetes.lease import LEASE_DURATION_S
 from meshkit_chaos.environments.kinds.simulated.environment import SimulatedEnvironment
-from meshkit_chaos.environments.permission import allowed, commands_of
 from meshkit_chaos.faults import LinkPolicy, Shape
 from meshkit_chaos.input_files import load_environment_alone, load_scenarios_for
 from meshkit_chaos.journal import events as ev
@@ -40,9 +40,9 @@ EXAMPLE = ROOT / "examples" / "etcd" / "kubernetes"
 PACK = ROOT / "src" / "meshkit_chaos" / "packs" / "etcd"
 ACCOUNT = "system:serviceaccount:mesh:meshkit-chaos"
 MINUTE = Duration.parse("1m")
-DEPLOYED: Object = {"namespace": None, "deploy": {"manifests": [str(EXAMPLE / "k8s")]}}
+DEPLOYED: KubeObject = {"namespace": None, "deploy": {"manifests": [str(EXAMPLE / "k8s")]}}
 CUT = Shape(member="etcd-0", towards=("etcd-1",), policy=LinkPolicy(cut=True), layer="cut", lasting=MINUTE)
-STEPS: dict[str, Object] = {
+STEPS: dict[str, KubeObject] = {
     kind: {"fault": kind, "target": {"names": ["etcd-2"]}}
     | ({} if "restart" in kind else {"hold": "2s"})
     | ({"with": parameters} if parameters else {})
@@ -56,7 +56,7 @@ STEPS: dict[str, Object] = {
     }.items()
 }
 """Every fault that pods can suffer."""
-_DOCUMENT: Object = {
+_DOCUMENT: KubeObject = {
     "version": 1,
     "name": "staging",
     "kind": "kubernetes",
@@ -65,7 +65,7 @@ _DOCUMENT: Object = {
     "ports": {"client": 2379},
     "pause_helper": {"image": "busybox:1.37"},
 }
-_SIMULATED: Object = {
+_SIMULATED: KubeObject = {
     "version": 1,
     "name": "backing",
     "kind": "simulated",
@@ -83,7 +83,7 @@ def in_loop(test: Callable[..., Coroutine[Any, Any, None]]) -> Callable[..., Non
     return run
 
 
-def written(path: Path, document: Object) -> Path:
+def written(path: Path, document: KubeObject) -> Path:
     path.write_text(
         json.dumps({key: value for key, value in document.items() if value is not None}, indent=1), encoding="utf-8"
     )
@@ -94,7 +94,7 @@ def document(folder: Path, **keys: Any) -> Path:
     return written(folder / "staging.yaml", _DOCUMENT | keys)
 
 
-def scenarios(folder: Path, **steps: list[Object]) -> Path:
+def scenarios(folder: Path, **steps: list[KubeObject]) -> Path:
     """A scenario for each list of steps, about the environment that ``document`` wrote."""
     probe = {
         "http": {"url": "http://${member.host}:${member.port.client}/version"},
@@ -128,7 +128,7 @@ def plan_of(description: EnvironmentDescription, *faults: str) -> Plan:
     return make_plan(load_scenarios_for(file, description).scenarios[0], description, capabilities_of(description), seed=1)
 
 
-def manifests(kind: str = "StatefulSet") -> list[Object]:
+def manifests(kind: str = "StatefulSet") -> list[KubeObject]:
     service, workload = copy.deepcopy(_MANIFESTS)
     if kind == "Deployment":
         workload |= {"kind": kind, "spec": {key: workload["spec"][key] for key in ("replicas", "selector", "template")}}
@@ -143,11 +143,11 @@ def environment_in(folder: Path, **keys: Any) -> KubernetesEnvironment:
         folder=folder / marker,
         id="staging",
         marker=marker,
-        given={},
-        may_run=allowed(commands_of(description)),
+        variables={},
+        may_run=build_allowlist(environment_commands(description)),
         plan=plan_of(description, "kill") if "deploy" in keys else None,
     )
-    return DRIVER.planned(request) if "deploy" in keys else DRIVER.open(DRIVER.register(request), request.folder)
+    return DRIVER.prepare_deployment(request) if "deploy" in keys else DRIVER.open(DRIVER.register(request), request.folder)
 
 
 @dataclass
@@ -163,10 +163,10 @@ class World:
         self.stack.push_async_callback(environment.close)
         return environment
 
-    def pod(self, name: str) -> Object:
+    def pod(self, name: str) -> KubeObject:
         return self.cluster.objects.get("Pod", "mesh", name)
 
-    def specs(self, kind: str) -> list[Object]:
+    def specs(self, kind: str) -> list[KubeObject]:
         """Of all that were ever created."""
         return [one["spec"] for change, one in self.cluster.objects.changes if change == "ADDED" and one["kind"] == kind]
 
@@ -174,24 +174,24 @@ class World:
         """Its runner falls asleep, and its Lease expires."""
         assert environment.scope.lease._renewing is not None
         environment.scope.lease._renewing.cancel()
-        self.cluster.behaviour.ahead_s += LASTING_S + 2
+        self.cluster.behaviour.ahead_s += LEASE_DURATION_S + 2
 
     async def until_only(self, *left: str) -> None:
         for _ in range(3000):
-            if [one.split()[0] for one in await self.cluster.left_behind()] == list(left):
+            if [one.split()[0] for one in await self.cluster.find_leftovers()] == list(left):
                 return
             await asyncio.sleep(0.02)
-        raise AssertionError(f"left behind: {await self.cluster.left_behind()}")
+        raise AssertionError(f"left behind: {await self.cluster.find_leftovers()}")
 
 
 @asynccontextmanager
 async def world_in(
-    folder: Path, running: list[Object] | None = None, *, processes: Path | None = None, **behaviour: Any
+    folder: Path, running: list[KubeObject] | None = None, *, processes: Path | None = None, **behaviour: Any
 ) -> AsyncIterator[World]:
     """Its pods are simulated members in a quick cluster, or the ``processes`` of a document in one of the usual speed."""
     async with AsyncExitStack() as stack:
         if processes is not None:
-            cluster = await stack.enter_async_context(cluster_of_processes(load_environment_alone(processes), folder))
+            cluster = await stack.enter_async_context(process_backed_cluster(load_environment_alone(processes), folder))
         else:
             backing = SimulatedEnvironment(
                 load_environment_alone(written(folder / "backing.yaml", _SIMULATED)), SystemClock(), marker="it"
@@ -199,8 +199,8 @@ async def world_in(
             stack.push_async_callback(backing.close)
             await backing.deploy()
             quick = ClusterBehaviour(**{"injects_after_s": 0, "restarts_after_s": 0.02, "webhook_timeout_s": 0} | behaviour)
-            cluster = await stack.enter_async_context(FakeCluster(backing, folder, quick).serving())
-        cluster.kubeconfig()
+            cluster = await stack.enter_async_context(FakeCluster(backing, folder, quick).serve())
+        cluster.write_kubeconfig()
         await cluster.apply(manifests() if running is None else running, "mesh")
         yield World(cluster, folder, stack)
 

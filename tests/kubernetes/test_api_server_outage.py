@@ -6,9 +6,9 @@ from pathlib import Path
 
 from kube_world import in_loop, world_in
 
-from meshkit_chaos.environments.gateway import watch_gateway
+from meshkit_chaos.environments.gateway_watch import watch_gateway
 from meshkit_chaos.journal.events import ProblemNoted
-from meshkit_chaos.journal.outages import GATEWAY
+from meshkit_chaos.journal.gateway_outages import GATEWAY
 
 
 @in_loop

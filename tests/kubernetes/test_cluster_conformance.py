@@ -17,17 +17,17 @@ from kube_world import (
 from meshkit_chaos import conformance as kit
 from meshkit_chaos.conformance import elsewhere_main
 from meshkit_chaos.environments.kinds.kubernetes.client.resources import (
-    Object,
+    KubeObject,
 )
 from meshkit_chaos.environments.protocol import Environment
 from meshkit_chaos.faults import (
     CATALOGUE,
     LeverCall,
 )
-from meshkit_chaos.slo.codec import encode
+from meshkit_chaos.json_codec import encode
 
 pytestmark = pytest.mark.slow
-MESHES: dict[str, tuple[list[Object], Object]] = {
+MESHES: dict[str, tuple[list[KubeObject], KubeObject]] = {
     "statefulset": (manifests(), {}),
     "deployment": (manifests("Deployment"), {"members": {"deployment": "etcd", "count": 3}, "pause_helper": None}),
     "deployed": ([], DEPLOYED),

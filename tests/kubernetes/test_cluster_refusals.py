@@ -29,11 +29,11 @@ from kube_world import (
 
 from meshkit_chaos.cli.app import run
 from meshkit_chaos.environments.kinds.kubernetes.client.resources import (
-    Object,
+    KubeObject,
 )
 from meshkit_chaos.environments.kinds.kubernetes.driver import DRIVER
+from meshkit_chaos.environments.kinds.kubernetes.environment_state import resolve_settings
 from meshkit_chaos.environments.kinds.kubernetes.fake.admission import check_schema
-from meshkit_chaos.environments.kinds.kubernetes.locating import mesh_of
 from meshkit_chaos.environments.kinds.kubernetes.manifests import read_manifests
 from meshkit_chaos.errors import CannotRun, DocumentError, EnvironmentProblem
 from meshkit_chaos.faults import (
@@ -58,7 +58,7 @@ from meshkit_chaos.input_files import load_environment_alone
         ({"metrics": {"url": "http://${member.pod}/metrics"}}, "available only in checks and commands"),
     ],
 )
-def test_lint_tells_what_is_wrong_with_the_document(tmp_path: Path, keys: Object, said: str) -> None:
+def test_lint_tells_what_is_wrong_with_the_document(tmp_path: Path, keys: KubeObject, said: str) -> None:
     """Each mistake with its line."""
     with pytest.raises(DocumentError, match=rf"staging.yaml:\d+.*{said}"):
         load_environment_alone(document(tmp_path, **keys))
@@ -76,7 +76,7 @@ def test_lint_tells_what_is_wrong_with_the_document(tmp_path: Path, keys: Object
     ],
 )
 def test_the_plan_refuses_without_a_cluster(
-    tmp_path: Path, capsys: pytest.CaptureFixture[str], keys: Object, step: Object, said: str
+    tmp_path: Path, capsys: pytest.CaptureFixture[str], keys: KubeObject, step: KubeObject, said: str
 ) -> None:
     """What the documents alone rule out is named."""
     document(tmp_path, **keys)
@@ -86,7 +86,7 @@ def test_the_plan_refuses_without_a_cluster(
 
 async def lacks(world: World, *faults: str, **keys: Any) -> str:
     plan, before = plan_of(load_environment_alone(document(world.folder, **keys)), *faults), len(world.cluster.objects.changes)
-    reasons = await asyncio.to_thread(DRIVER.lacking, plan)
+    reasons = await asyncio.to_thread(DRIVER.find_unsupported_faults, plan)
     assert len(world.cluster.objects.changes) == before, "something was touched"
     return "; ".join(reasons)
 
@@ -158,9 +158,9 @@ data: {peer: etcd.meshkit-chaos-namespace.svc, since: 2026-01-02}
 """
 
 
-def read(folder: Path, path: str) -> list[Object]:
+def read(folder: Path, path: str) -> list[KubeObject]:
     description = load_environment_alone(document(folder, namespace=None, deploy={"manifests": [path]}))
-    return [one.body for one in asyncio.run(read_manifests(mesh_of(description, "X")))]
+    return [one.body for one in asyncio.run(read_manifests(resolve_settings(description, "X")))]
 
 
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
@@ -205,16 +205,18 @@ def test_what_is_no_manifest_is_told(tmp_path: Path, monkeypatch: pytest.MonkeyP
 )
 @in_loop
 async def test_the_printed_roles_are_enough_and_no_more(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, fault: str, keys: Object
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, fault: str, keys: KubeObject
 ) -> None:
     """Without them a run is refused. It uses each right that changes something, but for the way out of a hung fault."""
     async with world_in(tmp_path) as world:
-        monkeypatch.setenv("KUBECONFIG", str(world.cluster.kubeconfig(ACCOUNT)))
+        monkeypatch.setenv("KUBECONFIG", str(world.cluster.write_kubeconfig(ACCOUNT)))
         mesh = world.open(**keys)
         plan = plan_of(mesh.state.description, fault)
         with pytest.raises(CannotRun, match=r"this user may not get/list/watch.* pods in mesh.*env rbac"):
             await mesh.claim(plan)
-        documents = await asyncio.to_thread(DRIVER.permissions, plan.environment, [plan.scenario], account="meshkit-chaos")
+        documents = await asyncio.to_thread(
+            DRIVER.build_permission_manifests, plan.environment, [plan.scenario], account="meshkit-chaos"
+        )
         await world.cluster.apply(documents, "mesh")
         await mesh.claim(plan)
         kind = CATALOGUE[fault]

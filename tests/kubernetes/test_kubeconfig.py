@@ -19,11 +19,11 @@ from kube_world import (
 )
 
 from meshkit_chaos.clock import ManualClock, SystemClock
-from meshkit_chaos.environments.kinds.kubernetes.client.api import ApiRefusal, KubeApi
+from meshkit_chaos.environments.kinds.kubernetes.client.api import ApiError, KubeApi
 from meshkit_chaos.environments.kinds.kubernetes.client.kubeconfig import KubeContext, load_context
 from meshkit_chaos.environments.kinds.kubernetes.client.resources import (
     PODS,
-    Object,
+    KubeObject,
 )
 from meshkit_chaos.errors import CannotRun, EnvironmentProblem
 
@@ -32,7 +32,7 @@ cd "$(dirname "$0")"
 echo "$1 $REGION $KUBERNETES_EXEC_INFO" >> asked
 cat answer
 """
-EXEC: Object = {
+EXEC: KubeObject = {
     "apiVersion": "client.authentication.k8s.io/v1",
     "command": "./plugin",
     "args": ["get-token"],
@@ -45,8 +45,8 @@ def encoded(text: str) -> str:
     return base64.b64encode(text.encode()).decode()
 
 
-def api_of(world: World, user: Object, cluster: Object | None = None, clock: ManualClock | None = None) -> KubeApi:
-    path = world.cluster.kubeconfig()
+def api_of(world: World, user: KubeObject, cluster: KubeObject | None = None, clock: ManualClock | None = None) -> KubeApi:
+    path = world.cluster.write_kubeconfig()
     config = json.loads(path.read_bytes())
     config["users"][0]["user"] = user
     config["clusters"][0]["cluster"] |= cluster or {}
@@ -70,7 +70,7 @@ def plugin_gives(folder: Path, **status: str) -> None:
 async def test_every_kind_of_credential_gets_in(tmp_path: Path) -> None:
     """Tokens and certificates, in the file, beside it or from a plugin; and each way to trust the server."""
     async with world_in(tmp_path, []) as world:
-        pair, token = world.cluster.certificate("admin"), {"token": world.cluster.token()}
+        pair, token = world.cluster.issue_certificate("admin"), {"token": world.cluster.token()}
         for name, text in {
             "my cert": pair.cert,
             "key": pair.key,
@@ -87,7 +87,7 @@ async def test_every_kind_of_credential_gets_in(tmp_path: Path) -> None:
             (token, {"certificate-authority-data": None, "certificate-authority": "ca", "tls-server-name": "kubernetes"}),
             (token, {"certificate-authority-data": None, "insecure-skip-tls-verify": True}),
         ):
-            assert await api_of(world, user, cluster).served("v1")
+            assert await api_of(world, user, cluster).list_resource_types("v1")
 
 
 @pytest.mark.parametrize(
@@ -108,12 +108,12 @@ async def test_every_kind_of_credential_gets_in(tmp_path: Path) -> None:
 )
 @in_loop
 async def test_what_does_not_get_in_is_told_without_the_secret(
-    tmp_path: Path, user: Object, cluster: Object, said: str
+    tmp_path: Path, user: KubeObject, cluster: KubeObject, said: str
 ) -> None:
     """In words that say where to look."""
     async with world_in(tmp_path, []) as world:
         with pytest.raises((CannotRun, EnvironmentProblem), match=said) as raised:
-            await api_of(world, user, cluster).served("v1")
+            await api_of(world, user, cluster).list_resource_types("v1")
         assert "hunter2" not in raised.value.message
 
 
@@ -125,7 +125,7 @@ async def test_a_plugin_is_asked_again_before_its_token_ends_and_after_a_401(tmp
         api = api_of(world, {"exec": EXEC}, clock=clock)
 
         async def asked() -> list[str]:
-            await asyncio.gather(*(api.served("v1") for _ in range(3)))
+            await asyncio.gather(*(api.list_resource_types("v1") for _ in range(3)))
             return (tmp_path / "asked").read_text().splitlines()
 
         plugin_gives(tmp_path, token=world.cluster.token(), expirationTimestamp="2026-01-01T00:01:00Z")
@@ -151,8 +151,8 @@ async def test_inside_a_pod_its_account_is_used(tmp_path: Path, golden) -> None:
             "KUBERNETES_SERVICE_PORT": world.cluster.url.rpartition(":")[2],
         }
         context = load_context("", variables, account=tmp_path)
-        assert context.inside
-        assert await opened(world, context).served("v1")
+        assert context.in_cluster
+        assert await opened(world, context).list_resource_types("v1")
         with pytest.raises(CannotRun) as raised:
             load_context("staging", variables, account=tmp_path)
         assert str(raised.value) == golden
@@ -176,7 +176,7 @@ async def test_a_request_goes_through_the_proxy_as_the_impersonated_user(tmp_pat
 
     async with await asyncio.start_server(proxy, "127.0.0.1") as server, world_in(tmp_path, [], throttled=1) as world:
         cluster = {"proxy-url": f"http://127.0.0.1:{server.sockets[0].getsockname()[1]}"}
-        with pytest.raises(ApiRefusal, match='User "jo" cannot list'):
+        with pytest.raises(ApiError, match='User "jo" cannot list'):
             await api_of(world, {"token": world.cluster.token(), "as": "jo"}, cluster).items(PODS.path("mesh"))
         assert tunnels == [world.cluster.url.removeprefix("https://")]
 

@@ -12,18 +12,18 @@ from typing import Any
 import pytest
 from kube_world import ACCOUNT, MINUTE, STEPS, in_loop, plan_of, world_in
 
-from meshkit_chaos.environments.kinds.kubernetes.client.resources import Object
+from meshkit_chaos.environments.kinds.kubernetes.client.resources import KubeObject
+from meshkit_chaos.environments.kinds.kubernetes.cluster_requirements import ClusterNeed, find_cluster_needs
 from meshkit_chaos.environments.kinds.kubernetes.driver import DRIVER
 from meshkit_chaos.environments.kinds.kubernetes.environment import KubernetesEnvironment
-from meshkit_chaos.environments.kinds.kubernetes.fake.node import runs
-from meshkit_chaos.environments.kinds.kubernetes.levers.counters import CgroupSample
-from meshkit_chaos.environments.kinds.kubernetes.levers.metering import meter_pod
-from meshkit_chaos.environments.kinds.kubernetes.locating import mesh_of
-from meshkit_chaos.environments.kinds.kubernetes.needs import ClusterNeed, needs_of
-from meshkit_chaos.environments.kinds.kubernetes.roles import access_documents
+from meshkit_chaos.environments.kinds.kubernetes.environment_state import resolve_settings
+from meshkit_chaos.environments.kinds.kubernetes.fake.node import is_running
+from meshkit_chaos.environments.kinds.kubernetes.levers.cgroup_counters import CgroupSample
+from meshkit_chaos.environments.kinds.kubernetes.levers.limit_meters import build_meter_pod
+from meshkit_chaos.environments.kinds.kubernetes.rbac import build_rbac_manifests
 from meshkit_chaos.faults import CATALOGUE, Aim, Pause, Resume
-from meshkit_chaos.faults.conditions import NOT_MEASURED
-from meshkit_chaos.faults.proof import InjectionProof
+from meshkit_chaos.faults.effect_evidence import InjectionProof
+from meshkit_chaos.faults.member_conditions import NOT_MEASURED
 
 MEMBER = "etcd-2"
 UID = "aebfc66c-bc9c-4703-bc78-1309b965d6c4"
@@ -65,14 +65,14 @@ async def outcome(mesh: KubernetesEnvironment, proof: InjectionProof) -> str:
 )
 @in_loop
 async def test_a_limit_is_proved_only_if_it_was_met(
-    tmp_path: Path, fault: str, behaviour: dict[str, Any], keys: Object, expected: str
+    tmp_path: Path, fault: str, behaviour: dict[str, Any], keys: KubeObject, expected: str
 ) -> None:
     """The plan warns exactly where nothing can be measured, and no helper pod is left."""
     async with world_in(tmp_path, **behaviour) as world:
         mesh = world.open(**keys)
         plan = plan_of(mesh.state.description, fault)
         await mesh.claim(plan)
-        assert bool(await asyncio.to_thread(DRIVER.warnings, [plan])) == (expected == "unmeasured")
+        assert bool(await asyncio.to_thread(DRIVER.find_plan_warnings, [plan])) == (expected == "unmeasured")
         proof = await inject(mesh, fault)
         assert await outcome(mesh, proof) == expected
         await mesh.pull_together(proof.fault.revert(proof.aim), lasting=MINUTE)
@@ -83,14 +83,14 @@ async def test_a_limit_is_proved_only_if_it_was_met(
 async def test_roles_without_the_helper_still_run_the_fault(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, golden) -> None:
     """The plan names the missing rights, and the limit is not proved."""
     async with world_in(tmp_path) as world:
-        monkeypatch.setenv("KUBECONFIG", str(world.cluster.kubeconfig(ACCOUNT)))
+        monkeypatch.setenv("KUBECONFIG", str(world.cluster.write_kubeconfig(ACCOUNT)))
         mesh = world.open()
         plan = plan_of(mesh.state.description, "cpu-pressure")
-        settings = mesh_of(plan.environment)
-        needs = set(needs_of(plan.environment, settings, [plan.scenario])) - {ClusterNeed.METERING}
-        await world.cluster.apply(access_documents(settings, needs, account=("mesh", "meshkit-chaos")), "mesh")
+        settings = resolve_settings(plan.environment)
+        needs = set(find_cluster_needs(plan.environment, settings, [plan.scenario])) - {ClusterNeed.METERING}
+        await world.cluster.apply(build_rbac_manifests(settings, needs, account=("mesh", "meshkit-chaos")), "mesh")
         await mesh.claim(plan)
-        (warning,) = await asyncio.to_thread(DRIVER.warnings, [plan])
+        (warning,) = await asyncio.to_thread(DRIVER.find_plan_warnings, [plan])
         assert warning == golden
         assert await outcome(mesh, await inject(mesh, "cpu-pressure")) == "unmeasured"
 
@@ -108,7 +108,7 @@ async def test_an_oom_kill_under_the_limit_needs_no_helper(
         mesh, pod = world.open(pause_helper=None), world.pod(MEMBER)
         proof = await inject(mesh, "memory-pressure") if under_limit else None
         await world.cluster.node.crash(pod, reason)
-        await world.cluster.objects.until(lambda: runs(pod))
+        await world.cluster.objects.until(lambda: is_running(pod))
         assert await outcome(mesh, proof or await inject(mesh, "memory-pressure")) == expected
 
 
@@ -129,7 +129,7 @@ def sample_of(root: Path, files: dict[str, str], shell: list[str]) -> CgroupSamp
     for name, text in files.items():
         (root / name).parent.mkdir(parents=True, exist_ok=True)
         (root / name).write_text(f"{text}\n")
-    _, *arguments = meter_pod({}, image="any", node="any", pod_uid=UID)["spec"]["containers"][0]["command"]
+    _, *arguments = build_meter_pod({}, image="any", node="any", pod_uid=UID)["spec"]["containers"][0]["command"]
     with subprocess.Popen([*shell, *arguments, root], stdout=subprocess.PIPE, text=True) as script:
         assert script.stdout is not None
         sample = CgroupSample.parse(script.stdout.readline())

@@ -22,7 +22,7 @@ from meshkit_chaos.environments.kinds.kubernetes.client.resources import (
     NAMESPACES,
 )
 from meshkit_chaos.environments.kinds.kubernetes.driver import DRIVER
-from meshkit_chaos.environments.kinds.kubernetes.own_namespace import delete_abandoned
+from meshkit_chaos.environments.kinds.kubernetes.run_namespace import delete_abandoned_namespaces
 from meshkit_chaos.errors import EnvironmentBusy, EnvironmentProblem
 from meshkit_chaos.faults import (
     CpuLimit,
@@ -80,7 +80,7 @@ async def test_a_successor_undoes_all_and_the_sleeper_can_do_nothing_more(tmp_pa
         await sleeper.pull_together(EVERYTHING, lasting=MINUTE)
         world.outlive(sleeper)
         await successor.claim(plan_of(successor.state.description, "partition"))
-        assert await world.cluster.left_behind() == ["Lease meshkit-chaos"]
+        assert await world.cluster.find_leftovers() == ["Lease meshkit-chaos"]
         assert len(world.cluster.objects.all("Pod")) == 3
         await successor.pull(CUT)
         with pytest.raises(EnvironmentProblem) as raised:
@@ -107,7 +107,7 @@ async def test_a_watchdog_need_not_wait_for_its_runners_lease(tmp_path: Path) ->
 async def test_an_undo_never_goes_to_another_cluster(tmp_path: Path) -> None:
     """Another current context changes nothing, and the same context with another server is refused."""
     async with world_in(tmp_path) as world:
-        first, second, path = world.open(), world.open(), world.cluster.kubeconfig()
+        first, second, path = world.open(), world.open(), world.cluster.write_kubeconfig()
         config = json.loads(path.read_bytes()) | {"current-context": "production"}
         written(path, config)
         assert (await first.observe())["etcd-0"].up
@@ -127,8 +127,8 @@ async def test_the_namespace_of_a_dead_run_is_deleted_by_the_next(tmp_path: Path
         await dead.deploy()
         world.outlive(dead)
         await dead.pull(CUT)
-        await delete_abandoned(following.scope.api)
-        assert all(map(world.cluster.objects.lives, world.cluster.objects.all("Namespace")))
+        await delete_abandoned_namespaces(following.scope.api)
+        assert all(map(world.cluster.objects.is_live, world.cluster.objects.all("Namespace")))
         world.outlive(dead)
         assert len(await following.deploy()) == 3
         assert await following.teardown() == ()

@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from meshkit_chaos.environments.kinds.kubernetes.levers.pausing import SCRIPT, helper_pod
+from meshkit_chaos.environments.kinds.kubernetes.levers.pause import PAUSE_SCRIPT, build_pause_pod
 from meshkit_chaos.errors import EnvironmentProblem
 
 
@@ -49,7 +49,7 @@ def test_it_freezes_one_container_and_thaws_it(tmp_path: Path, ending: str) -> N
     """When it is asked to end, when its time is over, and as a second helper after one that was killed."""
     shell = ["busybox", "sh"] if shutil.which("busybox") else ["sh"]
     with container() as (name, processes):
-        words, last_words = [*shell, "-c", SCRIPT, "pause.sh", name], tmp_path / "last-words"
+        words, last_words = [*shell, "-c", PAUSE_SCRIPT, "pause.sh", name], tmp_path / "last-words"
         with subprocess.Popen([*words, "3" if ending == "its time" else "600", last_words], stdout=subprocess.PIPE) as helper:
             assert helper.stdout is not None
             said, stopped = helper.stdout.readline(), [state_of(process) == "T" for process in processes]
@@ -67,5 +67,5 @@ def test_it_freezes_one_container_and_thaws_it(tmp_path: Path, ending: str) -> N
 def test_no_helper_is_made_without_a_whole_id(golden) -> None:
     """An empty one would fit every process of the node."""
     with pytest.raises(EnvironmentProblem) as raised:
-        helper_pod({}, image="busybox", node="node-1", container_id="", seconds=1)
+        build_pause_pod({}, image="busybox", node="node-1", container_id="", seconds=1)
     assert str(raised.value) == golden

@@ -18,12 +18,12 @@ from msgspec import structs
 
 from meshkit_chaos.environments.kinds.kubernetes.client.resources import (
     POD_CHAOS,
-    at,
+    dig,
 )
 from meshkit_chaos.environments.kinds.kubernetes.driver import DRIVER
-from meshkit_chaos.environments.kinds.kubernetes.fake.chaos_mesh import policy_of
-from meshkit_chaos.environments.kinds.kubernetes.levers.limits import amount, lowered
-from meshkit_chaos.environments.kinds.kubernetes.levers.links import action_of
+from meshkit_chaos.environments.kinds.kubernetes.fake.chaos_mesh import parse_link_policy
+from meshkit_chaos.environments.kinds.kubernetes.levers.network_faults import to_network_chaos_action
+from meshkit_chaos.environments.kinds.kubernetes.levers.resource_limits import lower_resources, parse_quantity
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.faults import (
     CpuLimit,
@@ -208,7 +208,10 @@ async def test_of_several_limits_the_strictest_holds(tmp_path: Path, golden) -> 
         for layer, limit in {"a": CpuLimit(share=0.02), "b": CpuLimit(share=0.5), "c": MemoryLimit(growth=0.5)}.items():
             await mesh.pull(Impose(member="etcd-0", condition=limit, layer=layer, lasting=MINUTE))
         for layer, cpu, memory in (("a", "20m", "48Mi"), ("c", "500m", "48Mi"), ("b", "500m", "512Mi")):
-            assert list(map(amount, container["resources"]["limits"].values())) == [amount(cpu), amount(memory)]
+            assert list(map(parse_quantity, container["resources"]["limits"].values())) == [
+                parse_quantity(cpu),
+                parse_quantity(memory),
+            ]
             await mesh.pull(Lift(member="etcd-0", condition="limit-cpu", layer=layer))
         assert container["resources"] == before
         with pytest.raises(EnvironmentProblem) as raised:
@@ -219,7 +222,9 @@ async def test_of_several_limits_the_strictest_holds(tmp_path: Path, golden) -> 
 @pytest.mark.parametrize(("before", "after"), [("1000m", "0.1"), ("500m", "0.099"), ("10m", "0.010")])
 def test_a_lower_limit_keeps_the_qos_class(before: str, after: str) -> None:
     """A request equals its limit afterwards only if it did before."""
-    assert lowered({"requests": {"cpu": before}, "limits": {"cpu": "1"}}, {"cpu": Decimal("0.1")})["requests"] == {"cpu": after}
+    assert lower_resources({"requests": {"cpu": before}, "limits": {"cpu": "1"}}, {"cpu": Decimal("0.1")})["requests"] == {
+        "cpu": after
+    }
 
 
 @pytest.mark.parametrize(
@@ -234,8 +239,8 @@ def test_a_lower_limit_keeps_the_qos_class(before: str, after: str) -> None:
 )
 def test_a_policy_is_said_in_the_units_of_chaos_mesh(policy: LinkPolicy, path: str, text: str) -> None:
     """Rates in bytes and shares in bare percents, and nothing is lost on the way."""
-    assert at(action_of(policy), path) == text
-    assert policy_of(action_of(policy)) == policy
+    assert dig(to_network_chaos_action(policy), path) == text
+    assert parse_link_policy(to_network_chaos_action(policy)) == policy
 
 
 @in_loop

@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from meshkit_chaos.clock import ManualClock, iso
-from meshkit_chaos.environments.kinds.kubernetes.pods import MemberPod
-from meshkit_chaos.environments.kinds.kubernetes.starts import PodStarts
+from meshkit_chaos.environments.kinds.kubernetes.member_pods import MemberPod
+from meshkit_chaos.environments.kinds.kubernetes.pod_start_times import PodStartTimes
 
 S = 10**9
 WALL = 1_767_225_600 * S
@@ -41,9 +41,9 @@ def pod(uid: str, init: object, main: object) -> MemberPod:
 def test_a_pod_starts_with_its_first_container(seen: MemberPod, earliest: int | None) -> None:
     """The member is ended at second 10 and seen again at second 20. The start lies between ``startedAt`` and then."""
     clock = ManualClock(wall_ns=WALL)
-    starts = PodStarts(clock)
+    starts = PodStartTimes(clock)
     clock.advance_to(10 * S)
-    starts.ending("m", pod("old", since("terminated", 1), since("running", 2)))
+    starts.record_stopping("m", pod("old", since("terminated", 1), since("running", 2)))
     clock.advance_to(20 * S)
-    assert starts.has_started("m", seen) == (earliest is not None)
+    assert starts.check_started("m", seen) == (earliest is not None)
     assert (starts.earliest.get("m"), starts.latest.get("m")) == ((earliest * S, 20 * S) if earliest else (None, None))

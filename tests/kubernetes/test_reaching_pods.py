@@ -23,12 +23,12 @@ from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.environments.kinds.kubernetes.client.connection import ApiConnection
 from meshkit_chaos.environments.kinds.kubernetes.client.kubeconfig import ClusterEntry, KubeContext, UserEntry
 from meshkit_chaos.environments.kinds.kubernetes.client.pod_proxy import PodProxy
-from meshkit_chaos.environments.kinds.process.certificates.authority import Validity, issue, new_authority
+from meshkit_chaos.environments.kinds.process.certificates.authority import Validity, issue_certificate, new_authority
 from meshkit_chaos.faults import (
     Kill,
 )
-from meshkit_chaos.measure.loopback import Answer, Request, serving
-from meshkit_chaos.network.stopwatch import MemberTimeout
+from meshkit_chaos.measure.loopback_server import HttpResponse, Request, serve_on_loopback
+from meshkit_chaos.network.request_stopwatch import MemberTimeout
 from meshkit_chaos.slo import Duration, HttpCheck, TcpCheck
 
 URL = "http://${member.host}:2379"
@@ -109,7 +109,7 @@ async def test_mutual_tls_goes_through_a_port_forward(tmp_path: Path) -> None:
     """From end to end: the member sees our certificate, and its own must bear its host."""
     valid = Validity(begins=0, ends=2**32)
     authority = new_authority(valid, "ec")
-    pair = issue(authority, names=["etcd-0.etcd.mesh.svc"], valid=valid, kind="ec")
+    pair = issue_certificate(authority, names=["etcd-0.etcd.mesh.svc"], valid=valid, kind="ec")
     for name, text in {"ca": authority.cert, "cert": pair.cert, "key": pair.key}.items():
         (tmp_path / name).write_text(text)
     right = {"members": ONE, "host": "${member.name}.etcd.mesh.svc", "tls": {"ca": "ca", "certificate": "cert", "key": "key"}}
@@ -123,10 +123,10 @@ async def test_mutual_tls_goes_through_a_port_forward(tmp_path: Path) -> None:
 async def test_directly_a_member_is_asked_at_the_address_of_its_pod(tmp_path: Path) -> None:
     """The API server carries nothing then; nor does it for a host that is no member."""
 
-    async def answer(_: Request) -> Answer:
-        return Answer()
+    async def answer(_: Request) -> HttpResponse:
+        return HttpResponse()
 
-    async with serving(answer) as url, world_in(tmp_path) as world:
+    async with serve_on_loopback(answer) as url, world_in(tmp_path) as world:
         world.pod("etcd-1")["status"]["podIP"] = "127.0.0.1"
         by_name = HttpCheck(url=url.replace("127.0.0.1", "${member.host}"))
         assert (await world.open(reach="direct").check("etcd-1", by_name, MINUTE)).ok
@@ -139,13 +139,13 @@ async def test_a_connection_to_the_proxy_outlives_an_answer_that_nobody_reads() 
     """Also one that came too late: else each probe would cost a handshake, and a far cluster would never answer in time."""
     connections, arrived, released = set(), asyncio.Event(), asyncio.Event()
 
-    async def answer(_: Request) -> Answer:
+    async def answer(_: Request) -> HttpResponse:
         connections.add(asyncio.current_task())
         arrived.set()
         await released.wait()
-        return Answer(body=b"unread")
+        return HttpResponse(body=b"unread")
 
-    async with serving(answer) as url:
+    async with serve_on_loopback(answer) as url:
         context = KubeContext(name="far", cluster=ClusterEntry(server=url), user=UserEntry())
         proxy, request = PodProxy(connection := ApiConnection(lambda: context, SystemClock())), httpx2.Request("GET", url)
         late = asyncio.create_task(proxy.send("mesh", "etcd-0", request))
@@ -176,8 +176,8 @@ async def test_a_stalled_api_server_is_not_the_members_failure(tmp_path: Path, r
             async with (stalled := MemberTimeout(Duration.parse("500ms"))):
                 await mesh.check("etcd-0", HttpCheck(url=URL), MINUTE)
         world.cluster.behaviour.stalled = False
-        assert stalled.stopwatch.doubt(succeeded=False)
+        assert stalled.stopwatch.inconclusive_reason(succeeded=False)
         await mesh.pull(Kill("etcd-0"))
         async with (dead := MemberTimeout(MINUTE)):
             assert not (await mesh.check("etcd-0", HttpCheck(url=URL), MINUTE)).ok
-        assert not dead.stopwatch.doubt(succeeded=False)
+        assert not dead.stopwatch.inconclusive_reason(succeeded=False)

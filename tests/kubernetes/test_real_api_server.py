@@ -35,7 +35,7 @@ from kube_world import (
 )
 from msgspec import structs
 
-from meshkit_chaos.environments.kinds.kubernetes.client.api import DRY_RUN, ApiRefusal
+from meshkit_chaos.environments.kinds.kubernetes.client.api import DRY_RUN, ApiError
 from meshkit_chaos.environments.kinds.kubernetes.client.resources import (
     LEASES,
     NAMESPACES,
@@ -43,15 +43,15 @@ from meshkit_chaos.environments.kinds.kubernetes.client.resources import (
     POD_CHAOS,
     POD_NETWORKS,
     PODS,
-    Object,
+    KubeObject,
 )
 from meshkit_chaos.environments.kinds.kubernetes.driver import DRIVER
 from meshkit_chaos.environments.kinds.kubernetes.environment import KubernetesEnvironment
-from meshkit_chaos.environments.kinds.kubernetes.lease import LASTING_S
-from meshkit_chaos.environments.kinds.kubernetes.levers.chaos_objects import selecting
-from meshkit_chaos.environments.kinds.kubernetes.levers.pausing import helper_pod
-from meshkit_chaos.environments.kinds.process.certificates.authority import Validity, issue, new_authority
-from meshkit_chaos.environments.kinds.process.resolving import free_ports
+from meshkit_chaos.environments.kinds.kubernetes.lease import LEASE_DURATION_S
+from meshkit_chaos.environments.kinds.kubernetes.levers.chaos_mesh_objects import build_pod_selector
+from meshkit_chaos.environments.kinds.kubernetes.levers.pause import build_pause_pod
+from meshkit_chaos.environments.kinds.process.certificates.authority import Validity, issue_certificate, new_authority
+from meshkit_chaos.environments.kinds.process.member_specs import free_ports
 from meshkit_chaos.errors import EnvironmentBusy, EnvironmentProblem
 from meshkit_chaos.faults import (
     CpuLimit,
@@ -91,11 +91,11 @@ class ControlPlane:
         assert not (check and done.returncode), done.stderr
         return done.stdout.strip()
 
-    def create(self, documents: list[Object], *words: str) -> None:
+    def create(self, documents: list[KubeObject], *words: str) -> None:
         self.kubectl("create", "--filename", "-", *words, given=yaml.safe_dump_all(documents))
 
 
-def definition(plural: str, kind: str) -> Object:
+def definition(plural: str, kind: str) -> KubeObject:
     schema = {"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": True}}
     versions = [{"name": "v1alpha1", "served": True, "storage": True, "schema": schema}]
     spec = {"group": POD_CHAOS.group, "scope": "Namespaced", "names": {"plural": plural, "kind": kind}, "versions": versions}
@@ -111,7 +111,7 @@ def definition(plural: str, kind: str) -> Object:
 def plane(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ControlPlane]:
     folder, (port, client, peer), valid = tmp_path_factory.mktemp("plane"), free_ports(3), Validity(begins=0, ends=2**32)
     plane, authority, etcd = ControlPlane(folder, port), new_authority(valid, "ec"), f"http://127.0.0.1:{client}"
-    own = issue(authority, names=["127.0.0.1"], valid=valid, kind="rsa")
+    own = issue_certificate(authority, names=["127.0.0.1"], valid=valid, kind="rsa")
     for name, text in {
         "ca": authority.cert,
         "cert": own.cert,
@@ -144,14 +144,16 @@ def plane(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ControlPlane]:
 
 @asynccontextmanager
 async def as_account(
-    plane: ControlPlane, folder: Path, running: list[Object], **keys: Any
+    plane: ControlPlane, folder: Path, running: list[KubeObject], **keys: Any
 ) -> AsyncIterator[KubernetesEnvironment]:
     """A mesh in a new namespace, opened with nothing but the roles that are printed for all faults."""
     home = f"mesh-{secrets.token_hex(3)}"
     plane.create([NAMESPACES.new({"name": home}), *running], "--namespace", home)
     keys = {"namespace": home} | keys
     plan = plan_of(load_environment_alone(document(folder, **keys)), *STEPS)
-    plane.create(await asyncio.to_thread(DRIVER.permissions, plan.environment, [plan.scenario], account=f"{home}:chaos"))
+    plane.create(
+        await asyncio.to_thread(DRIVER.build_permission_manifests, plan.environment, [plan.scenario], account=f"{home}:chaos")
+    )
     shutil.copy(plane.kubeconfig(plane.kubectl("create", "token", "chaos", "--namespace", home)), os.environ["KUBECONFIG"])
     shutil.copy(plane.admin.with_name("ca"), folder)
     await asyncio.sleep(3)  # policies are loaded once a second, and nothing tells when
@@ -195,22 +197,22 @@ async def test_the_policies_admit_our_objects_and_no_others(plane: ControlPlane,
             with pytest.raises(EnvironmentProblem, match="Chaos Mesh did not process it"):
                 await mesh.pull(call)
         assert not plane.kubectl("get", "podchaos,networkchaos", "-n", home)
-        cut = {"action": "partition", "duration": "1s", **selecting(home, ["etcd-0"])}
+        cut = {"action": "partition", "duration": "1s", **build_pod_selector(home, ["etcd-0"])}
         for change in (
-            selecting("default", ["a"]),
-            {"target": selecting("default", ["a"])},
+            build_pod_selector("default", ["a"]),
+            {"target": build_pod_selector("default", ["a"])},
             {"selector": {"namespaces": [home]}},
             {"duration": None},
         ):
             spec = {key: value for key, value in (cut | change).items() if value}
-            with pytest.raises(ApiRefusal, match="denied request: a fault"):
+            with pytest.raises(ApiError, match="denied request: a fault"):
                 await api.create(NETWORK_CHAOS.path(home), NETWORK_CHAOS.new({"name": "a"}, spec=spec), DRY_RUN)
         for change in ({"image": "other"}, {"command": ["sh", "-c", "true"]}, {"securityContext": {"privileged": True}}):
-            pod = helper_pod({"name": "a"}, image="busybox:1.37", node="a", container_id="0" * 64, seconds=1)
+            pod = build_pause_pod({"name": "a"}, image="busybox:1.37", node="a", container_id="0" * 64, seconds=1)
             pod["spec"]["containers"][0] |= change
-            with pytest.raises(ApiRefusal, match=r"denied request: .*the helper"):
+            with pytest.raises(ApiError, match=r"denied request: .*the helper"):
                 await api.create(PODS.path(home), pod, DRY_RUN)
-        with pytest.raises(ApiRefusal, match="cannot list"):
+        with pytest.raises(ApiError, match="cannot list"):
             await api.items(PODS.path("default"))
 
 
@@ -224,19 +226,19 @@ async def test_a_successor_undoes_what_the_lease_tells(plane: ControlPlane, tmp_
         await dead.pull_together(
             (Stop("etcd-2"), Impose(member="etcd-0", condition=CpuLimit(share=0.02), layer="a", lasting=MINUTE)), lasting=MINUTE
         )
-        assert [pod.spec["resources"]["limits"]["cpu"] for pod in (await pods.look()).values()] == ["20m", "1"]
+        assert [pod.spec["resources"]["limits"]["cpu"] for pod in (await pods.read_load()).values()] == ["20m", "1"]
         successor = environment_in(tmp_path, namespace=home)
         with pytest.raises(EnvironmentBusy):
             await successor.quiesce()
         assert dead.scope.lease._renewing is not None
         dead.scope.lease._renewing.cancel()
-        await asyncio.sleep(LASTING_S + 2)
+        await asyncio.sleep(LEASE_DURATION_S + 2)
         assert await successor.quiesce() == ()
         await pods.until("etcd-2", lambda pod: pod is not None)
         assert pods.last["etcd-0"].spec["resources"] == before
         late = POD_CHAOS.new(
             dead.scope.metadata("hold", "etcd-0"),
-            spec={"action": "pod-failure", "duration": "1h", **selecting(home, ["etcd-0"])},
+            spec={"action": "pod-failure", "duration": "1h", **build_pod_selector(home, ["etcd-0"])},
         )
         await api.create(POD_CHAOS.path(home), late)
         await api.until(POD_CHAOS.path(home), {}, lambda found: not found)
@@ -273,15 +275,15 @@ async def test_a_kustomization_is_deployed_and_removed_by_a_confined_account(
         {"resources": ["etcd.yaml"], "images": [{"name": "quay.io/coreos/etcd", "newTag": "next"}]},
     )
     async with as_account(plane, tmp_path, [], namespace=None, deploy={"manifests": ["k8s"], "within": "10s"}) as mesh:
-        assert not await asyncio.to_thread(DRIVER.lacking, plan_of(mesh.state.description, "kill"))
+        assert not await asyncio.to_thread(DRIVER.find_unsupported_faults, plan_of(mesh.state.description, "kill"))
         with pytest.raises(EnvironmentProblem, match="was not ready within 10s"):
             await mesh.deploy()
         assert {member.binary for member in await mesh.members()} == {"quay.io/coreos/etcd:next"}
         assert not [one for one in await DRIVER.collect_logs(mesh, tmp_path / "logs") if isinstance(one, ev.ProblemNoted)]
         plane.create([NAMESPACES.new({"name": "other"})])
-        with pytest.raises(ApiRefusal, match="only the namespaces that runs"):
+        with pytest.raises(ApiError, match="only the namespaces that runs"):
             await mesh.scope.api.create(LEASES.path("other"), LEASES.new({"name": "a"}))
-        with pytest.raises(ApiRefusal, match="only the namespaces that runs"):
+        with pytest.raises(ApiError, match="only the namespaces that runs"):
             await mesh.scope.api.delete(NAMESPACES.path(name="other"))
         assert await mesh.teardown() == ()
         assert mesh.scope.namespace not in plane.kubectl("get", "namespaces")

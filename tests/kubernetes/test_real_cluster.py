@@ -30,7 +30,7 @@ from kube_world import (
 )
 
 from meshkit_chaos.environments.kinds.kubernetes.client.resources import (
-    Object,
+    KubeObject,
 )
 from meshkit_chaos.faults import (
     Stop,
@@ -44,7 +44,7 @@ OF_THE_PACK = [
 
 
 @pytest.fixture
-def keys(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Object:
+def keys(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> KubeObject:
     """Those of the example's deployed etcd, as this cluster can run it."""
     monkeypatch.setenv("KUBECONFIG", str(Path(os.environ["MESHKIT_CHAOS_TEST_KUBECONFIG"]).absolute()))
     service, workload = manifests()
@@ -71,7 +71,7 @@ async def run_there(folder: Path, *words: str) -> None:
 
 @pytest.mark.parametrize(("file", "name"), OF_THE_PACK)
 @in_loop
-async def test_a_scenario_of_the_pack(tmp_path: Path, keys: Object, file: str, name: str) -> None:
+async def test_a_scenario_of_the_pack(tmp_path: Path, keys: KubeObject, file: str, name: str) -> None:
     """Its faults bite and are undone. Its verdict is printed: whether etcd is quick enough there is not our business."""
     document(tmp_path, **keys)
     copy_of_pack(tmp_path, file)
@@ -89,7 +89,7 @@ async def test_a_scenario_of_the_pack(tmp_path: Path, keys: Object, file: str, n
     ids=str,
 )
 @in_loop
-async def test_a_lever_that_the_pack_does_not_pull(tmp_path: Path, keys: Object, fault: str, more: Object) -> None:
+async def test_a_lever_that_the_pack_does_not_pull(tmp_path: Path, keys: KubeObject, fault: str, more: KubeObject) -> None:
     """It bites and is undone."""
     document(tmp_path, **keys | more)
     tight = {
@@ -101,7 +101,7 @@ async def test_a_lever_that_the_pack_does_not_pull(tmp_path: Path, keys: Object,
 
 
 @in_loop
-async def test_a_run_on_a_running_mesh_cleans_up_after_a_dead_one(tmp_path: Path, keys: Object) -> None:
+async def test_a_run_on_a_running_mesh_cleans_up_after_a_dead_one(tmp_path: Path, keys: KubeObject) -> None:
     """It waits until the Lease has expired, and finds the member back that the other one held down."""
     dead = environment_in(tmp_path, **keys | {"stop_by": "scaling"})
     try:

@@ -18,23 +18,23 @@ from kube_world import (
 )
 
 from meshkit_chaos.clock import SystemClock
-from meshkit_chaos.environments.kinds.kubernetes.client.api import ApiRefusal, KubeApi
+from meshkit_chaos.environments.kinds.kubernetes.client.api import ApiError, KubeApi
 from meshkit_chaos.environments.kinds.kubernetes.client.kubeconfig import ClusterEntry, KubeContext, UserEntry
 from meshkit_chaos.environments.kinds.kubernetes.client.resources import (
     LEASES,
-    at,
+    dig,
 )
-from meshkit_chaos.environments.kinds.kubernetes.levers.chaos_objects import is_injected, why_not_injected
-from meshkit_chaos.environments.kinds.kubernetes.levers.ending import exit_status
-from meshkit_chaos.environments.kinds.kubernetes.levers.links import layers_of
-from meshkit_chaos.environments.kinds.kubernetes.own_namespace import what_keeps
-from meshkit_chaos.environments.kinds.kubernetes.pods import MemberPod, WorkloadPods
-from meshkit_chaos.environments.kinds.kubernetes.reaching import PodReach, pod_client
-from meshkit_chaos.measure.loopback import Answer, Request, serving
-from meshkit_chaos.scenario.kinds.kubernetes.settings import KubernetesMesh
+from meshkit_chaos.environments.kinds.kubernetes.levers.chaos_mesh_objects import explain_not_injected, is_injected
+from meshkit_chaos.environments.kinds.kubernetes.levers.kill_and_stop import find_exit_code
+from meshkit_chaos.environments.kinds.kubernetes.levers.network_faults import find_active_layers
+from meshkit_chaos.environments.kinds.kubernetes.member_pods import MemberPod, WorkloadPods
+from meshkit_chaos.environments.kinds.kubernetes.pod_connections import PodConnector, build_pod_client
+from meshkit_chaos.environments.kinds.kubernetes.run_namespace import describe_deletion_blockers
+from meshkit_chaos.measure.loopback_server import HttpResponse, Request, serve_on_loopback
+from meshkit_chaos.scenario.kinds.kubernetes.settings import KubernetesSettings
 
 RECORDED = {path.stem: json.loads(path.read_bytes()) for path in sorted(Path(__file__).with_name("recorded").glob("*.json"))}
-MESH = KubernetesMesh(workload_kind="statefulset", workload="etcd", namespace="default")
+MESH = KubernetesSettings(workload_kind="statefulset", workload="etcd", namespace="default")
 
 
 def body(name: str) -> Any:
@@ -46,13 +46,13 @@ async def replaying(*names: str) -> AsyncIterator[KubeApi]:
     """One answer to each request, and all of them must be asked for."""
     left = list(names)
 
-    async def answer(_: Request) -> Answer:
+    async def answer(_: Request) -> HttpResponse:
         one = RECORDED[left.pop(0)]
         lines = [step["event"] for step in one["body"]] if isinstance(one["body"], list) else [one["body"]]
         text = one["body"] if isinstance(one["body"], str) else "".join(f"{json.dumps(line)}\n" for line in lines)
-        return Answer(status=one["status"], body=text.encode(), headers=one["headers"])
+        return HttpResponse(status=one["status"], body=text.encode(), headers=one["headers"])
 
-    async with serving(answer) as url:
+    async with serve_on_loopback(answer) as url:
         api = KubeApi(lambda: KubeContext(name="recorded", cluster=ClusterEntry(server=url), user=UserEntry()), SystemClock())
         yield api
         await api.close()
@@ -72,10 +72,12 @@ async def test_each_answer_becomes_its_object_or_a_refusal_in_the_servers_words(
             if RECORDED[name]["status"] < 400:
                 assert await api.get("/") == body(name)
                 continue
-            with pytest.raises(ApiRefusal) as refused:
+            with pytest.raises(ApiError) as refused:
                 await api.get("/")
             assert refused.value.status == RECORDED[name]["status"]
-            assert all(part["message"] in refused.value.message for part in (body(name), *at(body(name), "details.causes", ())))
+            assert all(
+                part["message"] in refused.value.message for part in (body(name), *dig(body(name), "details.causes", ()))
+            )
 
 
 @in_loop
@@ -91,7 +93,7 @@ async def test_a_crash_is_followed_through_watches_that_fail_first() -> None:
     async with replaying("statefulset", "pods", "watch-410", "pods", "watch-too-large-504", "pods", "watch-crash") as api:
         await pods_of(api).until("etcd-0", back)
     assert [(pod.state.up, pod.ready) for pod in seen[2:]] == [(True, True), (False, False), (True, False), (True, True)]
-    assert exit_status(seen[-1], of=seen[3]) == 137
+    assert find_exit_code(seen[-1], earlier=seen[3]) == 137
     assert seen[3].uid == seen[-1].uid
     assert seen[3].identity != seen[-1].identity
 
@@ -100,8 +102,8 @@ async def test_a_crash_is_followed_through_watches_that_fail_first() -> None:
 async def test_the_503_of_a_member_is_told_from_that_of_the_proxy() -> None:
     """One is an answer, the other a connection that failed."""
     async with replaying("statefulset", "pods", "proxy-503-of-the-member", "proxy-503-of-the-api-server") as api:
-        reach = PodReach(api.connection, MESH, pods=pods_of(api), hosts={"etcd-0": "etcd-0"})
-        async with pod_client(reach, None, Path()) as client:
+        reach = PodConnector(api.connection, MESH, pods=pods_of(api), hosts={"etcd-0": "etcd-0"})
+        async with build_pod_client(reach, None, Path()) as client:
             assert (await client.get("http://etcd-0:2379/health")).json()["health"] == "false"
             with pytest.raises(httpx2.ConnectError, match="connection refused"):
                 await client.get("http://etcd-0:2379/health")
@@ -111,10 +113,10 @@ def test_what_goes_wrong_is_read_from_real_statuses(golden) -> None:
     """Of faults, pods and namespaces."""
     faults = [name for name in RECORDED if "chaos-" in name]
     assert [name for name in faults if is_injected(body(name))] == ["networkchaos-injected", "podchaos-failure"]
-    assert "sch_netem" in why_not_injected(body("networkchaos-cannot-inject"))
-    assert why_not_injected(body("networkchaos-selects-nothing")) == golden
-    assert "CrashLoopBackOff: back-off 20s" in MemberPod(body("pod-crash-loop"), "etcd").trouble
-    assert "finalizer" in what_keeps(body("namespace-stuck"))
+    assert "sch_netem" in explain_not_injected(body("networkchaos-cannot-inject"))
+    assert explain_not_injected(body("networkchaos-selects-nothing")) == golden
+    assert "CrashLoopBackOff: back-off 20s" in MemberPod(body("pod-crash-loop"), "etcd").not_ready_reason
+    assert "finalizer" in describe_deletion_blockers(body("namespace-stuck"))
 
 
 def test_real_rules_count_only_in_their_own_pod() -> None:
@@ -124,10 +126,10 @@ def test_real_rules_count_only_in_their_own_pod() -> None:
     receiver = MemberPod({"metadata": {"uid": "other"}, "status": {"podIP": "198.51.100.76"}}, "etcd")
     notes = {"meshkit-chaos/member": "a", "meshkit-chaos/layer": "cut", "meshkit-chaos/towards": "b"}
     faults = [{"metadata": {"name": "cut1", "namespace": "mesh", "annotations": notes}}]
-    assert layers_of("a", {"a": sender, "b": receiver}, faults=faults, applied=applied) == ("cut",)
-    assert "cut" not in layers_of("a", {"a": receiver, "b": receiver}, faults=faults, applied=applied)
-    assert layers_of("a", {"a": sender}, faults=[], applied=applied) == ("NetworkChaos mesh/cut1",)
-    assert layers_of("a", {"a": sender}, faults=[], applied=[body("podnetworkchaos-clean")]) == ()
+    assert find_active_layers("a", {"a": sender, "b": receiver}, faults=faults, applied=applied) == ("cut",)
+    assert "cut" not in find_active_layers("a", {"a": receiver, "b": receiver}, faults=faults, applied=applied)
+    assert find_active_layers("a", {"a": sender}, faults=[], applied=applied) == ("NetworkChaos mesh/cut1",)
+    assert find_active_layers("a", {"a": sender}, faults=[], applied=[body("podnetworkchaos-clean")]) == ()
 
 
 @in_loop
@@ -160,8 +162,8 @@ async def test_the_fake_answers_recorded_requests_as_the_real_one_did(tmp_path: 
             answer = await connection.send(asked["method"], asked["path"], headers=headers, content=content)
             given = json.loads(await answer.aread())
             assert answer.status_code == RECORDED[name]["status"], name
-            assert all(at(given, key) == at(body(name), key) for key in ("kind", "reason", "object.code", "object.reason")), (
+            assert all(dig(given, key) == dig(body(name), key) for key in ("kind", "reason", "object.code", "object.reason")), (
                 name
             )
-        with pytest.raises(ApiRefusal, match=r"\(422\).*'holder' was unexpected"):
+        with pytest.raises(ApiError, match=r"\(422\).*'holder' was unexpected"):
             await world.open().scope.api.create(LEASES.path("mesh"), LEASES.new({"name": "a"}, spec={"holder": "me"}))

@@ -34,13 +34,13 @@ from kube_world import (
 )
 
 from meshkit_chaos.environments.kinds.kubernetes.client.resources import (
-    Object,
+    KubeObject,
 )
 from meshkit_chaos.environments.kinds.kubernetes.fake.admission import check_schema
-from meshkit_chaos.environments.kinds.kubernetes.lease import LASTING_S
+from meshkit_chaos.environments.kinds.kubernetes.lease import LEASE_DURATION_S
 from meshkit_chaos.errors import EnvironmentBusy
 from meshkit_chaos.journal import events as ev
-from meshkit_chaos.journal.store import JOURNAL, read_lines
+from meshkit_chaos.journal.store import JOURNAL, parse_lines
 from stopping import stop_command
 
 pytestmark = [pytest.mark.slow, pytest.mark.lab]
@@ -60,8 +60,8 @@ async def test_the_etcd_pack_runs_with_the_printed_roles(tmp_path: Path, file: s
     asked = (*chosen, "--file", file, "--env", EXAMPLE / "running.yaml")
     async with world_in(tmp_path, processes=ETCD) as world:
         await world.cluster.apply(yaml.safe_load_all((await typed(tmp_path, "env", "rbac", *asked))[1]), "mesh")
-        _, said = await typed(tmp_path, "run", *asked, "--out", "out", KUBECONFIG=world.cluster.kubeconfig(ACCOUNT))
-        assert not await world.cluster.left_behind(), said
+        _, said = await typed(tmp_path, "run", *asked, "--out", "out", KUBECONFIG=world.cluster.write_kubeconfig(ACCOUNT))
+        assert not await world.cluster.find_leftovers(), said
     assert_bitten_and_undone(tmp_path / "out", runs=len(chosen))
 
 
@@ -73,8 +73,8 @@ async def test_a_deployed_mesh_leaves_only_its_logs(tmp_path: Path) -> None:
     async with world_in(tmp_path, [], processes=ETCD) as world:
         _, roles = await typed(tmp_path, "env", "rbac", "--account", "mesh:meshkit-chaos")
         await world.cluster.apply(yaml.safe_load_all(roles), "mesh")
-        code, said = await typed(tmp_path, "run", "--out", "out", KUBECONFIG=world.cluster.kubeconfig(ACCOUNT))
-        assert (code, await world.cluster.left_behind()) == (0, []), said
+        code, said = await typed(tmp_path, "run", "--out", "out", KUBECONFIG=world.cluster.write_kubeconfig(ACCOUNT))
+        assert (code, await world.cluster.find_leftovers()) == (0, []), said
     assert sorted(os.listdir(tmp_path / "out/runs/trial/001/logs/etcd-2")) == ["container.log", "events.log"]  # noqa: PTH208  # only names
 
 
@@ -107,7 +107,7 @@ async def test_the_job_waits_for_the_lease_and_its_log_carries_the_result_home(t
 
 def events_in(out: Path) -> list[ev.AnyEvent]:
     journal = out / "runs" / "trial" / "001" / JOURNAL
-    return [entry.event for entry in read_lines(journal.read_bytes())[0]] if journal.exists() else []
+    return [entry.event for entry in parse_lines(journal.read_bytes())[0]] if journal.exists() else []
 
 
 async def kill_a_runner(world: World, out: Path, *, seed: int, with_watchdog: bool) -> None:
@@ -136,7 +136,7 @@ async def test_nothing_is_left_of_runners_that_were_killed_with_their_watchdogs(
             await kill_a_runner(world, tmp_path / f"out-{seed}", seed=seed, with_watchdog=True)
             with pytest.raises(EnvironmentBusy):
                 await successor.claim(plan)
-            world.cluster.behaviour.ahead_s += LASTING_S + 2
+            world.cluster.behaviour.ahead_s += LEASE_DURATION_S + 2
             await successor.claim(plan)
             await successor.close()
             await world.until_only()
@@ -145,7 +145,7 @@ async def test_nothing_is_left_of_runners_that_were_killed_with_their_watchdogs(
 
 @pytest.mark.parametrize("keys", [{}, DEPLOYED], ids=["running", "deployed"])
 @in_loop
-async def test_the_watchdog_of_a_killed_runner_leaves_nothing(tmp_path: Path, keys: Object) -> None:
+async def test_the_watchdog_of_a_killed_runner_leaves_nothing(tmp_path: Path, keys: KubeObject) -> None:
     """Although the fault's own duration is far from over."""
     document(tmp_path, **keys)
     scenarios(tmp_path, trial=[STEPS["kill"] | {"hold": "5m"}])

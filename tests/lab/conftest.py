@@ -19,7 +19,7 @@ from storm import PROMISED, Aftermath
 TIME = "lab time"
 BLOW = "lab blow"
 _HERE = Path(__file__).parent
-for room in ("pipelines", "deliver"):  # whole nights are run and told as in those tests
+for room in ("pipelines", "notify"):  # whole nights are run and told as in those tests
     sys.path.append(str(_HERE.parent / room))
 
 

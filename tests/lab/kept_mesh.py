@@ -18,8 +18,8 @@ import urllib.request
 from collections.abc import Callable
 from pathlib import Path
 
-from meshkit_chaos.environments.processes import stat_of
-from meshkit_chaos.environments.supervisor_lever import supervisord_at
+from meshkit_chaos.environments.processes import read_process_stat
+from meshkit_chaos.environments.supervisor_lever import connect_supervisord
 
 MEMBERS = ("etcd-1", "etcd-2", "etcd-3")
 SUPERVISORD = """[supervisord]
@@ -152,7 +152,7 @@ class KeptMesh:
 
     def tell(self, act: str, member: str, *more: object) -> None:
         """Have the manager do something to a member, as people do who know nothing of any run."""
-        with supervisord_at(f"unix://{self.folder}/sock") as supervisord:
+        with connect_supervisord(f"unix://{self.folder}/sock") as supervisord:
             getattr(supervisord.supervisor, f"{act}Process")(member, *more)
 
     def mend(self) -> None:
@@ -172,7 +172,7 @@ class KeptMesh:
 
     def state(self, member: str) -> str:
         with contextlib.suppress(OSError, ValueError):
-            stat = stat_of(int((self.folder / f"pid-{member}").read_text()))
+            stat = read_process_stat(int((self.folder / f"pid-{member}").read_text()))
             return "down" if stat is None or stat[0] in "ZXx" else "paused" if stat[0] in "Tt" else "up"
         return "down"
 

@@ -22,11 +22,11 @@ from functools import lru_cache
 from pathlib import Path
 from typing import TypeVar
 
-from meshkit_chaos.environments.processes import DATA_PREFIX, find_marked, stat_of
+from meshkit_chaos.environments.processes import DATA_PREFIX, find_marked, read_process_stat
 from meshkit_chaos.journal import events as ev
-from meshkit_chaos.journal.reading import read_record
 from meshkit_chaos.journal.record import Record
-from meshkit_chaos.journal.store import JOURNAL, read_lines
+from meshkit_chaos.journal.record_reader import read_record
+from meshkit_chaos.journal.store import JOURNAL, parse_lines
 from meshkit_chaos.judge.judge import judge
 from meshkit_chaos.judge.verdict import Verdict
 from stopping import stop_command
@@ -59,7 +59,7 @@ def wait_for(look: Callable[[], T | None], *, within: float, what: str | Callabl
 @lru_cache(maxsize=4)
 def _entries(journal: bytes) -> tuple[ev.Entry, ...]:
     """Most looks find a journal as it was."""
-    return tuple(read_lines(journal)[0])
+    return tuple(parse_lines(journal)[0])
 
 
 def let_pass(seconds: float) -> None:
@@ -243,7 +243,7 @@ class Corner:
                 inside = str((entry / "cwd").readlink()).startswith(f"{self.temporary}/")
             except OSError:
                 continue
-            stat = stat_of(int(entry.name))
+            stat = read_process_stat(int(entry.name))
             if (inside or wanted in variables.split(b"\0")) and stat is not None and stat[0] not in "ZXx":
                 text = (words + b"\0" + variables).replace(b"\0", b" ").decode(errors="replace")
                 found.append(Seen(int(entry.name), stat[0], text))

@@ -18,12 +18,12 @@ from typing import Final, Literal
 from lab_disk import SmallDisk
 from lab_runs import PATIENCE_S, PROMISED_S, Corner, LabRun, Seen, let_pass, wait_for
 
-from meshkit_chaos.environments.processes import find_marked, stat_of
+from meshkit_chaos.environments.processes import find_marked, read_process_stat
 from meshkit_chaos.journal import events as ev
 from meshkit_chaos.journal.record import Record
 from meshkit_chaos.journal.store import JOURNAL
 from meshkit_chaos.judge.verdict import Verdict
-from meshkit_chaos.run.recovery import UNDO_WITHIN_NS
+from meshkit_chaos.run.recovery import UNDO_TIMEOUT_NS
 from meshkit_chaos.run.watchdog_main import earliest_deadline
 
 Kind = Literal[
@@ -55,8 +55,8 @@ _ROLLBACK_S: Final = 8.0 + 8.0 + PROMISED_S
 PROMISED: Final[dict[Kind, float]] = {
     "kill -9 runner": PROMISED_S,
     "kill -9 watchdog": _ROLLBACK_S,
-    "kill -9 runner, watchdog": UNDO_WITHIN_NS / 1e9,
-    "kill -9 watchdog, runner": UNDO_WITHIN_NS / 1e9,
+    "kill -9 runner, watchdog": UNDO_TIMEOUT_NS / 1e9,
+    "kill -9 watchdog, runner": UNDO_TIMEOUT_NS / 1e9,
     "kill -9 member": _ROLLBACK_S,
     "SIGTERM runner": _ROLLBACK_S,
     "full disk": _ROLLBACK_S,
@@ -232,7 +232,7 @@ class Storm:
     def _stop(self) -> None:
         """Stop the runner. Where nothing that a watchdog goes by is near, nobody would wait: somebody kills it."""
         runner = self._run.hang()
-        wait_for(lambda: (stat_of(runner) or "T")[0] in "TtZ", within=60, what="a stopped runner")
+        wait_for(lambda: (read_process_stat(runner) or "T")[0] in "TtZ", within=60, what="a stopped runner")
         deadline = self._deadline()
         if deadline is not None and deadline - time.monotonic_ns() < _SHORT_NS:
             self._struck = max(self._struck, deadline)

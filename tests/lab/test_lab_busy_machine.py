@@ -11,7 +11,7 @@ import pytest
 from lab_runs import PATIENCE_S, Corner
 
 from meshkit_chaos.execution.targets import MACHINE
-from meshkit_chaos.judge.excusing import HAD_ENOUGH
+from meshkit_chaos.judge.shortage_exemption import MACHINE_RESOURCES_ID
 
 _A_PROCESSOR = 4
 """So many for each."""
@@ -38,7 +38,7 @@ def test_what_others_burn_is_not_blamed_on_the_mesh(corner: Corner, busy: None) 
     run = corner.run("leader-killed")
     run.ended(within=3 * PATIENCE_S)
     verdict = run.verdict()
-    told = next(one for one in verdict.findings if one.id == HAD_ENOUGH)
+    told = next(one for one in verdict.findings if one.id == MACHINE_RESOURCES_ID)
     assert "the machine was short of CPU" in told.sentence
     assert verdict.verdict != "fail", verdict.findings
     assert not corner.left()

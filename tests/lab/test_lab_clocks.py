@@ -8,12 +8,12 @@ import pytest
 from lab_runs import Corner, as_json
 from lease_mesh import write_lease_mesh_by_the_clock
 
-from meshkit_chaos.environments.kinds.process.conditions import lacking
+from meshkit_chaos.environments.kinds.process.conditions import condition_unavailable_reason
 
 pytestmark = [
     pytest.mark.slow,
     pytest.mark.timeout(300),
-    pytest.mark.skipif(bool(lacking("move-clock")), reason="libfaketime is not installed"),
+    pytest.mark.skipif(bool(condition_unavailable_reason("move-clock")), reason="libfaketime is not installed"),
 ]
 
 

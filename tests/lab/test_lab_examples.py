@@ -14,7 +14,7 @@ import pytest
 from lab_runs import Corner
 from test_lab_network import possible  # noqa: F401  # a fixture
 
-from meshkit_chaos.environments.kinds.process.conditions import lacking_for
+from meshkit_chaos.environments.kinds.process.conditions import describe_unsupported_faults
 from meshkit_chaos.input_files import load_environment_alone
 from meshkit_chaos.plan import capabilities_of, make_plan
 from meshkit_chaos.scenario.load import load_scenarios
@@ -83,7 +83,7 @@ def refuse_lacking_here(case: Case) -> None:
     scenarios = load_scenarios((EXAMPLES / case.example / case.file).read_bytes(), path=case.file, environment=file).value
     assert scenarios is not None
     scenario = next(one for one in scenarios.scenarios if one.id == case.scenario)
-    if reasons := "; ".join(lacking_for(make_plan(scenario, file, capabilities_of(file), seed=0))):
+    if reasons := "; ".join(describe_unsupported_faults(make_plan(scenario, file, capabilities_of(file), seed=0))):
         pytest.skip(reasons)
 
 

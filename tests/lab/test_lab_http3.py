@@ -14,7 +14,7 @@ from test_lab_network import possible  # noqa: F401  # the fixture
 from meshkit_chaos.clock import SystemClock, ulid
 from meshkit_chaos.environments.kinds.process.environment import ProcessEnvironment
 from meshkit_chaos.faults import CATALOGUE, Aim
-from meshkit_chaos.run.undoing import differences, undo
+from meshkit_chaos.run.undo_and_verification import diff_fingerprints, run_undo_calls
 from meshkit_chaos.scenario.load import load_environment
 from meshkit_chaos.slo import Duration
 
@@ -91,8 +91,8 @@ def test_http3_falls_back_while_udp_is_blocked(
     text = SERVER.format(caddy=caddy, caddyfile=tmp_path / "Caddyfile", python=sys.executable, browser=browser)
     described = load_environment(text.encode(), path="http3.yaml").value
     assert described is not None
-    environment = ProcessEnvironment.planned(
-        tmp_path / "environment", described, environment_id="http3", marker=ulid(SystemClock()), given={}
+    environment = ProcessEnvironment.prepare(
+        tmp_path / "environment", described, environment_id="http3", marker=ulid(SystemClock()), overrides={}
     )
 
     async def work() -> None:
@@ -117,9 +117,9 @@ def test_http3_falls_back_while_udp_is_blocked(
             assert fault.effect(aim, "edge", before, held) is None
             assert fault.toll is not None
             assert fault.toll(aim, "edge", before, held) is None
-            assert await undo(environment, fault.revert(aim), 5 * 10**9) == ""
+            assert await run_undo_calls(environment, fault.revert(aim), 5 * 10**9) == ""
             await until_answers(log, "HTTP/3")
-            assert differences(before, await environment.observe()) == ()
+            assert diff_fingerprints(before, await environment.observe()) == ()
         finally:
             assert await environment.teardown() == ()
             await environment.close()

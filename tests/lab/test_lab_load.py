@@ -11,7 +11,7 @@ import pytest
 from lab_runs import Corner, LabRun
 
 from meshkit_chaos.journal import events as ev
-from meshkit_chaos.journal.reading import read_record
+from meshkit_chaos.journal.record_reader import read_record
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(400)]
 EXAMPLE = Path(__file__).parents[2] / "examples" / "etcd-load"

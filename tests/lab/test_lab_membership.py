@@ -35,8 +35,8 @@ def real(tmp_path: Path, etcd: None, monkeypatch: pytest.MonkeyPatch) -> kit.Cas
     @asynccontextmanager
     async def opened() -> AsyncIterator[Environment]:
         described = load_environment_alone(EXAMPLE / ENVIRONMENT)
-        environment = ProcessEnvironment.planned(
-            folder, described, environment_id="members", marker=ulid(SystemClock()), given={}
+        environment = ProcessEnvironment.prepare(
+            folder, described, environment_id="members", marker=ulid(SystemClock()), overrides={}
         )
         try:
             await environment.deploy()

@@ -13,13 +13,13 @@ import pytest
 from lab_runs import PATIENCE_S, Corner, LabRun, as_json, assert_passed, assert_undone, wait_for
 from test_lab_crashes import kill_both
 
-from meshkit_chaos.environments.opening import open_environment
+from meshkit_chaos.environments.loader import open_environment
 from meshkit_chaos.environments.registry import environment_folder
 from meshkit_chaos.errors import CannotRun
 from meshkit_chaos.faults import SWITCH
 from meshkit_chaos.journal import events as ev
-from meshkit_chaos.network.needs import refuse_where_impossible
-from meshkit_chaos.scenario.environment import Network
+from meshkit_chaos.network.host_support import require_network_support
+from meshkit_chaos.scenario.environment import NetworkSettings
 
 sys.path.insert(0, str(Path(__file__).parents[1] / "network"))
 from traces import Traces  # the tests of the network look for the same traces
@@ -47,7 +47,7 @@ SCENARIOS = """
 @pytest.fixture(scope="session")
 def possible() -> None:
     try:
-        refuse_where_impossible(Network())
+        require_network_support(NetworkSettings())
     except CannotRun as error:
         pytest.skip(error.message)
 

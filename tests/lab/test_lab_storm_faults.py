@@ -19,7 +19,7 @@ from leftovers import LEFT, Machine
 from storm import DISK_SIZE, Aftermath, Blow, Ground, Storm
 from test_lab_network import possible  # noqa: F401  # a fixture
 
-from meshkit_chaos.environments.kinds.process.conditions import lacking
+from meshkit_chaos.environments.kinds.process.conditions import condition_unavailable_reason
 from meshkit_chaos.faults import CATALOGUE, CONDITION_NAMES
 
 _SEEDS = "MESHKIT_CHAOS_STORM_FAULTS"
@@ -91,7 +91,7 @@ def test_nothing_of_any_fault_is_left_wherever_its_run_is_struck(
     """No process, namespace, link, rule, queue, mount or cgroup of it stays, and what was struck is no pass."""
     blow = Blow.drawn(seed, GROUND)
     pulls = CATALOGUE[blow.scenario.removeprefix("under-").partition("-of-")[0]].pulls
-    if reasons := [reason for name in CONDITION_NAMES if name in pulls and (reason := lacking(name))]:
+    if reasons := [reason for name in CONDITION_NAMES if name in pulls and (reason := condition_unavailable_reason(name))]:
         pytest.skip("; ".join(reasons))
     before = Machine.now()
     if blow.scenario in OF_ONE_PROCESS:

@@ -19,7 +19,7 @@ from meshkit_chaos.environments.syscalls import pidfd_open
 from meshkit_chaos.faults import Resume
 from meshkit_chaos.journal import events as ev
 from meshkit_chaos.journal.record import Record
-from meshkit_chaos.run.watchdog_main import SignsOfLife, _watch, earliest_deadline
+from meshkit_chaos.run.watchdog_main import HeartbeatMonitor, _watch_runner, earliest_deadline
 
 RUNNER_THAT_FORKS = """
 import os, sys
@@ -226,8 +226,8 @@ def test_a_runner_that_ends_in_the_instant_of_its_deadline_is_undone_too() -> No
     descriptor = pidfd_open(runner.pid)
     reading, writing = os.pipe()
     try:
-        signs = SignsOfLife(reading, runner.pid)
-        assert _watch(_DiesWhileRead(runner), descriptor, SystemClock(), signs)  # type: ignore[arg-type]  # all that it reads
+        signs = HeartbeatMonitor(reading, runner.pid)
+        assert _watch_runner(_DiesWhileRead(runner), descriptor, SystemClock(), signs)  # type: ignore[arg-type]  # all that it reads
     finally:
         for one in (descriptor, reading, writing):
             os.close(one)
@@ -238,7 +238,7 @@ class Pulse:
 
     def __init__(self) -> None:
         self.reading, self.writing = os.pipe()
-        self.signs = SignsOfLife(self.reading, os.getpid())
+        self.signs = HeartbeatMonitor(self.reading, os.getpid())
         self.now = 0
 
     def missing(self, *, looks: int, every: int = S // 10) -> bool:
@@ -324,8 +324,8 @@ def test_a_runner_that_is_stopped_is_killed_although_nothing_is_due() -> None:
     try:
         select.select([runner.stdout], [], [], 30)
         os.kill(runner.pid, signal.SIGSTOP)
-        signs = SignsOfLife(runner.stdout.fileno(), runner.pid, limit_ns=S // 2)
-        why = _watch(_NothingDue(), descriptor, SystemClock(), signs)  # type: ignore[arg-type]  # all that is asked of it
+        signs = HeartbeatMonitor(runner.stdout.fileno(), runner.pid, limit_ns=S // 2)
+        why = _watch_runner(_NothingDue(), descriptor, SystemClock(), signs)  # type: ignore[arg-type]  # all that is asked of it
         assert why is not None
         assert "no heartbeat" in why
         assert runner.wait(timeout=300) == -signal.SIGKILL

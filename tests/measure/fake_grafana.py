@@ -21,11 +21,13 @@ from urllib.parse import unquote, urlencode
 import httpx2
 
 from meshkit_chaos.clock import Clock
-from meshkit_chaos.measure.loopback import Answer, Handler, Request
+from meshkit_chaos.measure.loopback_server import Handler, HttpResponse, Request
 
-_POSTS: Final = frozenset({"api/v1/query", "api/v1/query_range", "api/v1/series", "api/v1/labels", "api/v1/query_exemplars"})
+_ALLOWED_POST_PATHS: Final = frozenset(
+    {"api/v1/query", "api/v1/query_range", "api/v1/series", "api/v1/labels", "api/v1/query_exemplars"}
+)
 """The Prometheus paths for which Grafana's proxy allows POST requests."""
-_PASSED_ON: Final = ("content-type", "accept")
+_FORWARDED_HEADERS: Final = ("content-type", "accept")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -52,12 +54,12 @@ class Annotation:
 def forward_to(url: str, client: httpx2.AsyncClient) -> Handler:
     """Return a handler that forwards requests to the real server at ``url``."""
 
-    async def handle(request: Request) -> Answer:
+    async def handle(request: Request) -> HttpResponse:
         """Forward one request to the real server, and return its response."""
-        headers = {name: request.headers[name] for name in _PASSED_ON if name in request.headers}
+        headers = {name: request.headers[name] for name in _FORWARDED_HEADERS if name in request.headers}
         target = f"{url}{request.path}" + (f"?{urlencode(request.query)}" if request.query else "")
-        found = await client.request(request.method, target, content=request.body, headers=headers)
-        return Answer(status=found.status_code, body=found.content, headers={"Content-Type": "application/json"})
+        response = await client.request(request.method, target, content=request.body, headers=headers)
+        return HttpResponse(status=response.status_code, body=response.content, headers={"Content-Type": "application/json"})
 
     return handle
 
@@ -74,88 +76,92 @@ class FakeGrafana:
     clock: Clock
     token: str
     datasources: tuple[Datasource, ...]
-    restep_ms: int = 0
+    align_step_ms: int = 0
     notices: tuple[Mapping[str, str], ...] = ()
-    refuse: list[Answer] = field(default_factory=list)
+    queued_responses: list[HttpResponse] = field(default_factory=list)
     annotations: dict[int, Annotation] = field(default_factory=dict)
     wrong: list[str] = field(default_factory=list)
 
-    async def handle(self, request: Request) -> Answer:
+    async def handle(self, request: Request) -> HttpResponse:
         """Respond to one HTTP request, and remember it if it is invalid."""
-        answer = await self._answer(request)
-        if answer.status in {400, 405}:
-            self.wrong.append(f"{request.method} {request.path}: {answer.body.decode()}")
+        response = await self._route(request)
+        if response.status in {400, 405}:
+            self.wrong.append(f"{request.method} {request.path}: {response.body.decode()}")
         date = formatdate(self.clock.wall_ns() / 10**9 - 0.5, usegmt=True)  # servers truncate, but formatdate rounds
-        return Answer(status=answer.status, body=answer.body, headers={**answer.headers, "Date": date}, cut=answer.cut)
+        return HttpResponse(
+            status=response.status, body=response.body, headers={**response.headers, "Date": date}, cut=response.cut
+        )
 
-    async def _answer(self, request: Request) -> Answer:
+    async def _route(self, request: Request) -> HttpResponse:
         """Authenticate a request, and dispatch it to the handler for its path."""
         if request.path == "/api/health":
-            return Answer.of({"database": "ok", "version": "11.4.0"})
+            return HttpResponse.from_json({"database": "ok", "version": "11.4.0"})
         if request.headers.get("authorization") != f"Bearer {self.token}":
-            return Answer.of({"message": "Unauthorized"}, status=401)
-        if self.refuse:
-            return self.refuse.pop(0)
+            return HttpResponse.from_json({"message": "Unauthorized"}, status=401)
+        if self.queued_responses:
+            return self.queued_responses.pop(0)
         match request.path.removeprefix("/api/").split("/", 1):
             case ["datasources", rest]:
-                return await self._datasource(request, rest)
+                return await self._handle_datasource(request, rest)
             case ["ds", "query"] if request.method == "POST":
-                return await self._query(request)
+                return await self._handle_query(request)
             case ["annotations", *rest]:
-                return self._annotation(request, rest[0] if rest else "")
+                return self._handle_annotation(request, rest[0] if rest else "")
             case _:
-                return Answer.of({"message": "Not found"}, status=404)
+                return HttpResponse.from_json({"message": "Not found"}, status=404)
 
-    async def _datasource(self, request: Request, rest: str) -> Answer:
+    async def _handle_datasource(self, request: Request, subpath: str) -> HttpResponse:
         """Handle a request under ``/api/datasources/``: a lookup, a resource call or a proxy call."""
-        kind, _, below = rest.partition("/")
+        kind, _, below = subpath.partition("/")
         if kind == "proxy":
-            return await self._proxy(request, below.removeprefix("uid/"))
+            return await self._handle_proxy(request, below.removeprefix("uid/"))
         key, _, path = below.partition("/")
         found = next((one for one in self.datasources if getattr(one, kind, None) == unquote(key)), None)
         if kind not in {"uid", "name"} or found is None:
-            return Answer.of({"message": "Data source not found"}, status=404)
+            return HttpResponse.from_json({"message": "Data source not found"}, status=404)
         if path.startswith("resources/") and request.method == "GET":
-            return await self._pass_on(request, path.removeprefix("resources/"))
+            return await self._forward_upstream(request, path.removeprefix("resources/"))
         if path or request.method != "GET":
-            return Answer.of({"message": "Bad request"}, status=400)
-        told = {"uid": found.uid, "name": found.name, "type": found.type, "access": "proxy"}
-        return Answer.of({**told, "jsonData": {"httpMethod": "POST", "prometheusVersion": found.version}})
+            return HttpResponse.from_json({"message": "Bad request"}, status=400)
+        fields = {"uid": found.uid, "name": found.name, "type": found.type, "access": "proxy"}
+        return HttpResponse.from_json({**fields, "jsonData": {"httpMethod": "POST", "prometheusVersion": found.version}})
 
-    async def _proxy(self, request: Request, rest: str) -> Answer:
+    async def _handle_proxy(self, request: Request, subpath: str) -> HttpResponse:
         """Forward a data source proxy request to Prometheus, if Grafana would allow it."""
-        uid, _, path = rest.partition("/")
+        uid, _, path = subpath.partition("/")
         if unquote(uid) not in {one.uid for one in self.datasources}:
-            return Answer.of({"message": "Unable to find datasource"}, status=404)
-        if request.method == "POST" and path not in _POSTS:
-            return Answer.of({"message": "non allow-listed POSTs not allowed on proxied Prometheus datasource"}, status=403)
-        return await self._pass_on(request, path)
+            return HttpResponse.from_json({"message": "Unable to find datasource"}, status=404)
+        if request.method == "POST" and path not in _ALLOWED_POST_PATHS:
+            return HttpResponse.from_json(
+                {"message": "non allow-listed POSTs not allowed on proxied Prometheus datasource"}, status=403
+            )
+        return await self._forward_upstream(request, path)
 
-    async def _pass_on(self, request: Request, path: str) -> Answer:
-        passed = {name: request.headers[name] for name in _PASSED_ON if name in request.headers}
+    async def _forward_upstream(self, request: Request, path: str) -> HttpResponse:
+        passed = {name: request.headers[name] for name in _FORWARDED_HEADERS if name in request.headers}
         return await self.upstream(
             Request(method=request.method, path=f"/{path}", query=request.query, headers=passed, body=request.body)
         )
 
-    async def _query(self, request: Request) -> Answer:
+    async def _handle_query(self, request: Request) -> HttpResponse:
         """Handle ``POST /api/ds/query``."""
         try:
-            asked = json.loads(request.body)
-            problem = self._problem(asked)
+            body = json.loads(request.body)
+            problem = self._validate_query(body)
         except ValueError:
             problem = "bad request data"
         if problem or not request.headers.get("content-type", "").startswith("application/json"):
-            return Answer.of({"message": problem or "expected JSON"}, status=400)
+            return HttpResponse.from_json({"message": problem or "expected JSON"}, status=400)
         results = {}
-        for query in asked["queries"]:
-            results[query["refId"]] = await self._result(query, int(asked["from"]), int(asked["to"]))
-        return Answer.of({"results": results})
+        for query in body["queries"]:
+            results[query["refId"]] = await self._run_query(query, int(body["from"]), int(body["to"]))
+        return HttpResponse.from_json({"results": results})
 
-    def _problem(self, asked: Any) -> str:
+    def _validate_query(self, body: Any) -> str:
         """Return why the body of a query request is invalid, or an empty string."""
-        if not isinstance(asked, dict) or not isinstance(queries := asked.get("queries"), list) or not queries:
+        if not isinstance(body, dict) or not isinstance(queries := body.get("queries"), list) or not queries:
             return "no queries found"
-        if not all(isinstance(asked.get(name), str) and asked[name].isdecimal() for name in ("from", "to")):
+        if not all(isinstance(body.get(name), str) and body[name].isdecimal() for name in ("from", "to")):
             return "from and to must be instants in ms, as texts"
         for query in queries:
             uid = query.get("datasource", {}).get("uid")
@@ -169,41 +175,41 @@ class FakeGrafana:
                 return "this fake answers either instant queries or range queries"
         return ""
 
-    async def _result(self, query: dict[str, Any], start: int, end: int) -> dict[str, Any]:
+    async def _run_query(self, query: dict[str, Any], start: int, end: int) -> dict[str, Any]:
         """Run one query against the upstream Prometheus, and return the result as Grafana data frames."""
         form = urlencode({"query": query["expr"], "time": f"{end // 1000}.{end % 1000:03d}"}).encode()
-        asked = Request(
+        request = Request(
             method="POST",
             path="/api/v1/query",
             query={},
             headers={"content-type": "application/x-www-form-urlencoded", "content-length": str(len(form))},
             body=form,
         )
-        answer = await self.upstream(asked)
-        told = json.loads(answer.body)
-        if told.get("status") != "success":
-            return {"status": answer.status, "error": told.get("error", "")}
-        step_ms = self.restep_ms or query["intervalMs"]
+        answer = await self.upstream(request)
+        payload = json.loads(answer.body)
+        if payload.get("status") != "success":
+            return {"status": answer.status, "error": payload.get("error", "")}
+        step_ms = self.align_step_ms or query["intervalMs"]
         meta = {
             "type": "timeseries-multi",
             "typeVersion": [0, 1],
-            "custom": {"resultType": told["data"]["resultType"]},
-            "executedQueryString": f"Expr: {query['expr']}\nStep: {_go_duration(step_ms)}",
-            "notices": [*self.notices, *({"severity": "warning", "text": text} for text in told.get("warnings") or ())],
+            "custom": {"resultType": payload["data"]["resultType"]},
+            "executedQueryString": f"Expr: {query['expr']}\nStep: {_format_go_duration(step_ms)}",
+            "notices": [*self.notices, *({"severity": "warning", "text": text} for text in payload.get("warnings") or ())],
         }
-        frames = [self._frame(one, meta, start, end) for one in told["data"]["result"]]
+        frames = [self._build_frame(one, meta, start, end) for one in payload["data"]["result"]]
         return {"status": 200, "frames": frames}
 
-    def _frame(self, series: dict[str, Any], meta: dict[str, Any], start: int, end: int) -> dict[str, Any]:
+    def _build_frame(self, series: dict[str, Any], meta: dict[str, Any], start: int, end: int) -> dict[str, Any]:
         """Convert one Prometheus series to a Grafana data frame."""
         samples = [(round(float(time) * 1000), float(value)) for time, value in series["values"]]
-        if self.restep_ms:
-            samples = _restepped(samples, start, end, self.restep_ms)
+        if self.align_step_ms:
+            samples = _align_to_steps(samples, start, end, self.align_step_ms)
         values = [value for _, value in samples]
         places: dict[str, list[int]] = {"NaN": [], "Inf": [], "NegInf": []}
-        for place, value in enumerate(values):
+        for index, value in enumerate(values):
             if not math.isfinite(value):
-                places["NaN" if math.isnan(value) else "Inf" if value > 0 else "NegInf"].append(place)
+                places["NaN" if math.isnan(value) else "Inf" if value > 0 else "NegInf"].append(index)
         plain = [value if math.isfinite(value) else None for value in values]
         name = series["metric"].get("__name__", "Value")
         fields = [
@@ -215,57 +221,57 @@ class FakeGrafana:
             data["entities"] = [None, places]
         return {"schema": {"refId": "A", "meta": meta, "fields": fields}, "data": data}
 
-    def _annotation(self, request: Request, rest: str) -> Answer:
+    def _handle_annotation(self, request: Request, subpath: str) -> HttpResponse:
         """Handle a request that lists, creates or updates annotations."""
-        if request.method == "GET" and not rest:
-            return Answer.of([_told(one) for one in self.annotations.values()])
+        if request.method == "GET" and not subpath:
+            return HttpResponse.from_json([_annotation_to_json(one) for one in self.annotations.values()])
         try:
-            asked = json.loads(request.body)
+            body = json.loads(request.body)
         except ValueError:
-            return Answer.of({"message": "bad request data"}, status=400)
-        if request.method == "POST" and not rest:
-            return self._created(asked)
-        if request.method == "PATCH" and re.fullmatch(r"\d+", rest):
-            return self._patched(int(rest), asked)
-        return Answer.of({"message": "Bad request"}, status=400)
+            return HttpResponse.from_json({"message": "bad request data"}, status=400)
+        if request.method == "POST" and not subpath:
+            return self._create_annotation(body)
+        if request.method == "PATCH" and re.fullmatch(r"\d+", subpath):
+            return self._patch_annotation(int(subpath), body)
+        return HttpResponse.from_json({"message": "Bad request"}, status=400)
 
-    def _created(self, asked: Any) -> Answer:
-        if not isinstance(asked, dict) or not asked.get("text"):
-            return Answer.of({"message": "Failed to save annotation: text field should not be empty"}, status=400)
-        if not isinstance(asked.get("time"), int) or not all(isinstance(tag, str) for tag in asked.get("tags", ())):
-            return Answer.of({"message": "bad request data"}, status=400)
+    def _create_annotation(self, body: Any) -> HttpResponse:
+        if not isinstance(body, dict) or not body.get("text"):
+            return HttpResponse.from_json({"message": "Failed to save annotation: text field should not be empty"}, status=400)
+        if not isinstance(body.get("time"), int) or not all(isinstance(tag, str) for tag in body.get("tags", ())):
+            return HttpResponse.from_json({"message": "bad request data"}, status=400)
         number = len(self.annotations) + 1
         self.annotations[number] = Annotation(
-            id=number, time=asked["time"], end=asked.get("timeEnd"), text=asked["text"], tags=tuple(asked.get("tags", ()))
+            id=number, time=body["time"], end=body.get("timeEnd"), text=body["text"], tags=tuple(body.get("tags", ()))
         )
-        return Answer.of({"message": "Annotation added", "id": number})
+        return HttpResponse.from_json({"message": "Annotation added", "id": number})
 
-    def _patched(self, number: int, asked: Any) -> Answer:
-        found = self.annotations.get(number)
-        if found is None:
-            return Answer.of({"message": "Annotation not found"}, status=404)
-        if not isinstance(asked, dict) or not set(asked) <= {"time", "timeEnd", "text", "tags"}:
-            return Answer.of({"message": "bad request data"}, status=400)
-        found.time, found.end = asked.get("time", found.time), asked.get("timeEnd", found.end)
-        found.text, found.tags = asked.get("text", found.text), tuple(asked.get("tags", found.tags))
-        return Answer.of({"message": "Annotation patched"})
+    def _patch_annotation(self, annotation_id: int, body: Any) -> HttpResponse:
+        annotation = self.annotations.get(annotation_id)
+        if annotation is None:
+            return HttpResponse.from_json({"message": "Annotation not found"}, status=404)
+        if not isinstance(body, dict) or not set(body) <= {"time", "timeEnd", "text", "tags"}:
+            return HttpResponse.from_json({"message": "bad request data"}, status=400)
+        annotation.time, annotation.end = body.get("time", annotation.time), body.get("timeEnd", annotation.end)
+        annotation.text, annotation.tags = body.get("text", annotation.text), tuple(body.get("tags", annotation.tags))
+        return HttpResponse.from_json({"message": "Annotation patched"})
 
 
-def _told(found: Annotation) -> dict[str, object]:
+def _annotation_to_json(annotation: Annotation) -> dict[str, object]:
     return {
-        "id": found.id,
-        "time": found.time,
-        "timeEnd": found.end or found.time,
-        "text": found.text,
-        "tags": list(found.tags),
+        "id": annotation.id,
+        "time": annotation.time,
+        "timeEnd": annotation.end or annotation.time,
+        "text": annotation.text,
+        "tags": list(annotation.tags),
     }
 
 
-def _go_duration(ms: int) -> str:
+def _format_go_duration(ms: int) -> str:
     return f"{ms // 1000}s" if ms % 1000 == 0 else f"{ms}ms"
 
 
-def _restepped(samples: list[tuple[int, float]], start: int, end: int, step: int) -> list[tuple[int, float]]:
+def _align_to_steps(samples: list[tuple[int, float]], start: int, end: int, step: int) -> list[tuple[int, float]]:
     """Return the newest sample at each step, as a range query does."""
     grid = range(-(-start // step) * step, end + 1, step)
     found = []

@@ -13,13 +13,13 @@ from dataclasses import dataclass, field, replace
 from typing import Final
 
 from meshkit_chaos.clock import Clock
-from meshkit_chaos.measure.loopback import Answer, Request
-from meshkit_chaos.promql import Selector, parse
-from meshkit_chaos.promql.selection import Selection
+from meshkit_chaos.measure.loopback_server import HttpResponse, Request
+from meshkit_chaos.promql import Selector, parser
 from meshkit_chaos.promql.series import Labels, Series, is_stale, label
+from meshkit_chaos.promql.series_selection import Selection
 
-_MS: Final = 10**6
-_RAW: Final = re.compile(r"(?P<selector>.+)\[(?P<ms>\d+)ms\]", re.DOTALL)
+_NS_PER_MS: Final = 10**6
+_RANGE_QUERY: Final = re.compile(r"(?P<selector>.+)\[(?P<ms>\d+)ms\]", re.DOTALL)
 
 
 @dataclass(slots=True)
@@ -58,7 +58,7 @@ class FakePrometheus:
         self._build = {"version": "2.42.0"} if build is None else dict(build)
         self._store = _Store()
         self.say: dict[str, object] = {}
-        self.refuse: list[Answer] = []
+        self.refuse: list[HttpResponse] = []
         self.asked: list[dict[str, str]] = []
         self.headers: list[Mapping[str, str]] = []
         self.wrong: list[str] = []
@@ -70,27 +70,27 @@ class FakePrometheus:
 
     def add(self, labels: Labels, at: int, value: float) -> None:
         """Store a sample. ``at`` is in ns on the fake server's clock."""
-        self._store.series.setdefault(labels, []).append((at // _MS * _MS, value))
+        self._store.series.setdefault(labels, []).append((at // _NS_PER_MS * _NS_PER_MS, value))
 
-    async def handle(self, request: Request) -> Answer:
+    async def handle(self, request: Request) -> HttpResponse:
         """Respond to one HTTP request."""
         self.headers.append(request.headers)
         path = request.path.removeprefix(self._prefix)
         if request.path == path:
-            return Answer.of({"status": "error", "errorType": "not_found", "error": request.path}, status=404)
+            return HttpResponse.from_json({"status": "error", "errorType": "not_found", "error": request.path}, status=404)
         match request.method, path:
             case "GET", "/status/buildinfo":
-                return Answer.of({"status": "success", "data": self._build})
+                return HttpResponse.from_json({"status": "success", "data": self._build})
             case "GET", "/label/__name__/values":
                 names = sorted({label(labels, "__name__") for labels in self._store.series})
-                return Answer.of({"status": "success", "data": names})
+                return HttpResponse.from_json({"status": "success", "data": names})
             case "POST", "/query":
-                return self._query(request)
+                return self._handle_query(request)
             case _:
                 self.wrong.append(f"{request.method} {request.path}")
-                return Answer.of({"status": "error", "errorType": "bad_data", "error": "no such call"}, status=405)
+                return HttpResponse.from_json({"status": "error", "errorType": "bad_data", "error": "no such call"}, status=405)
 
-    def _query(self, request: Request) -> Answer:
+    def _handle_query(self, request: Request) -> HttpResponse:
         """Respond to an instant query, which must be ``time()`` or a range selector."""
         if request.headers.get("content-type") != "application/x-www-form-urlencoded":
             self.wrong.append(f"content-type {request.headers.get('content-type')!r}")
@@ -100,23 +100,27 @@ class FakePrometheus:
             return self.refuse.pop(0)
         query = form.get("query", "")
         if query == "time()":
-            seconds = self.now() // _MS / 1000
-            return self._said({"resultType": "scalar", "result": [seconds, f"{seconds:.3f}"]})
-        raw = _RAW.fullmatch(query)
+            seconds = self.now() // _NS_PER_MS / 1000
+            return self._success_response({"resultType": "scalar", "result": [seconds, f"{seconds:.3f}"]})
+        raw = _RANGE_QUERY.fullmatch(query)
         at = form.get("time", "")
         if raw is None or not re.fullmatch(r"\d+\.\d{3}", at):
             self.wrong.append(f"query {query!r} at {at!r}")
-            return Answer.of({"status": "error", "errorType": "bad_data", "error": f"cannot parse {query!r}"}, status=400)
-        end = round(float(at) * 1000) * _MS
-        return self._said({"resultType": "matrix", "result": self._raw(raw["selector"], end - int(raw["ms"]) * _MS, end)})
+            return HttpResponse.from_json(
+                {"status": "error", "errorType": "bad_data", "error": f"cannot parse {query!r}"}, status=400
+            )
+        end = round(float(at) * 1000) * _NS_PER_MS
+        return self._success_response(
+            {"resultType": "matrix", "result": self._select_samples(raw["selector"], end - int(raw["ms"]) * _NS_PER_MS, end)}
+        )
 
-    def _raw(self, text: str, start: int, end: int) -> list[dict[str, object]]:
+    def _select_samples(self, selector: str, start: int, end: int) -> list[dict[str, object]]:
         """Return the samples of a selector between two times in ns, as a Prometheus matrix result."""
         found: list[dict[str, object]] = []
-        for labels, series in Selection(selector_of(text)).of(self._store):
+        for labels, series in Selection(parse_selector(selector)).matching_series(self._store):
             pairs = zip(series.times, series.values, strict=True)
             inside = [
-                [time / 10**9, _written(value)]
+                [time / 10**9, _format_value(value)]
                 for time, value in pairs
                 if start - self._closed < time <= end and not is_stale(value)
             ]
@@ -124,18 +128,18 @@ class FakePrometheus:
                 found.append({"metric": dict(labels), "values": inside})
         return found
 
-    def _said(self, data: object) -> Answer:
+    def _success_response(self, data: object) -> HttpResponse:
         """Wrap data in a Prometheus success response, with the configured extra fields and truncation."""
-        return replace(Answer.of({"status": "success", "data": data, **self.say}), cut=self.cut)
+        return replace(HttpResponse.from_json({"status": "success", "data": data, **self.say}), cut=self.cut)
 
 
-def selector_of(text: str) -> Selector:
+def parse_selector(text: str) -> Selector:
     """Parse PromQL that contains exactly one selector, and return that selector."""
-    (selector,) = parse(text).selectors
+    (selector,) = parser(text).selectors
     return selector
 
 
-def _written(value: float) -> str:
+def _format_value(value: float) -> str:
     """Format a sample value as Prometheus does."""
     special = {"nan": "NaN", "inf": "+Inf", "-inf": "-Inf"}
     return special.get(str(value), str(value))

@@ -13,7 +13,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from meshkit_chaos.clock import SystemClock
-from meshkit_chaos.measure.loopback import Answer, Request, serving
+from meshkit_chaos.measure.loopback_server import HttpResponse, Request, serve_on_loopback
 
 MEMBERS = ("n1", "n2", "n3")
 _ENVIRONMENT = """version: 1
@@ -70,17 +70,17 @@ class KnownMesh:
         values = {"known_leads": int(self.leads(member)), "known_synced": 1}
         return "".join(f"{name}{given} {value}\n" for name, value in values.items() if name not in self.hidden)
 
-    def of_member(self, member: str) -> Callable[[Request], Awaitable[Answer]]:
-        async def answer(request: Request) -> Answer:
+    def of_member(self, member: str) -> Callable[[Request], Awaitable[HttpResponse]]:
+        async def answer(request: Request) -> HttpResponse:
             if not self.is_up(member):
-                return Answer(status=503)
+                return HttpResponse(status=503)
             if request.path == "/metrics":
                 return _text(self.page(member))
-            return Answer(body=json.dumps({"role": "leader" if self.leads(member) else "follower"}).encode())
+            return HttpResponse(body=json.dumps({"role": "leader" if self.leads(member) else "follower"}).encode())
 
         return answer
 
-    async def of_all(self, request: Request) -> Answer:
+    async def of_all(self, request: Request) -> HttpResponse:
         """One page for all that are up, as an exporter beside a mesh gives it."""
         del request
         return _text("".join(self.page(member, node=member) for member in MEMBERS if self.is_up(member)))
@@ -92,8 +92,8 @@ class KnownMesh:
         (self.folder / "mesh.yaml").write_text(text, encoding="utf-8")
 
 
-def _text(page: str) -> Answer:
-    return Answer(body=page.encode(), headers={"Content-Type": "text/plain; version=0.0.4"})
+def _text(page: str) -> HttpResponse:
+    return HttpResponse(body=page.encode(), headers={"Content-Type": "text/plain; version=0.0.4"})
 
 
 @asynccontextmanager
@@ -102,7 +102,7 @@ async def known_mesh(folder: Path, *, leaderless: float, hidden: tuple[str, ...]
     mesh = KnownMesh(folder=folder, leaderless=leaderless, hidden=hidden)
     async with AsyncExitStack() as stack:
         for member in MEMBERS:
-            url = await stack.enter_async_context(serving(mesh.of_member(member)))
+            url = await stack.enter_async_context(serve_on_loopback(mesh.of_member(member)))
             mesh.addresses[member] = url.removeprefix("http://")
-        mesh.together = (await stack.enter_async_context(serving(mesh.of_all))).removeprefix("http://")
+        mesh.together = (await stack.enter_async_context(serve_on_loopback(mesh.of_all))).removeprefix("http://")
         yield mesh

@@ -13,14 +13,14 @@ from metric_servers import HOW_TO_INSTALL, is_installed, scraping, until_ready
 
 from meshkit_chaos.clock import Clock, ulid
 from meshkit_chaos.environments.kinds.process.environment import ProcessEnvironment
-from meshkit_chaos.environments.kinds.process.resolving import lab_folder
+from meshkit_chaos.environments.kinds.process.member_specs import lab_folder
 from meshkit_chaos.environments.registry import environment_folder
 from meshkit_chaos.execution.metric_sources import annotator_for
 from meshkit_chaos.execution.targets import environment_class, sampler_for
-from meshkit_chaos.journal.reading import read_record
 from meshkit_chaos.journal.record import Record
+from meshkit_chaos.journal.record_reader import read_record
 from meshkit_chaos.plan import Plan, capabilities_of, make_plan
-from meshkit_chaos.run.runner import Order, run_once
+from meshkit_chaos.run.runner import RunRequest, run_once
 from meshkit_chaos.scenario.environment import EnvironmentDescription
 from meshkit_chaos.scenario.load import load_environment, load_scenarios
 
@@ -46,8 +46,8 @@ async def laboratory(folder: Path, clock: Clock, *, source: str, port: int) -> A
     """Three etcd members and the Prometheus on ``port`` that scrapes them every second."""
     patched = pytest.MonkeyPatch()
     patched.setenv("MESHKIT_CHAOS_STATE", str(folder / "state"))  # where a watchdog looks for it
-    environment = ProcessEnvironment.planned(
-        environment_folder(LAB), described(source), environment_id=LAB, marker=ulid(clock), given={}
+    environment = ProcessEnvironment.prepare(
+        environment_folder(LAB), described(source), environment_id=LAB, marker=ulid(clock), overrides={}
     )
     try:
         await environment.deploy()
@@ -84,7 +84,7 @@ async def run_in(
     assert loaded.value is not None, loaded.problems
     plan = make_plan(loaded.value.scenarios[0], description, capabilities_of(description), seed=seed)
     annotator = annotator_for(description, environment, clock)
-    order = Order(
+    order = RunRequest(
         run=ulid(clock), plan=plan, folder=folder, environment=environment, deployed=False, environment_id=LAB,
         environment_folder=str(environment_folder(LAB)), environment_class=environment_class(description), subject={},
         repeat=1, make_sampler=lambda: sampler_for(plan, environment, clock, annotator),

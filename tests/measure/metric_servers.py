@@ -14,7 +14,7 @@ from typing import Literal
 
 import httpx2
 
-from meshkit_chaos.measure.loopback import Answer, Request, serving
+from meshkit_chaos.measure.loopback_server import HttpResponse, Request, serve_on_loopback
 
 Kind = Literal["prometheus", "victoria-metrics"]
 READY = {"prometheus": "/-/ready", "victoria-metrics": "/health"}
@@ -84,14 +84,14 @@ async def members(page: Callable[[int], str | None], count: int = 3) -> AsyncIte
     """Members that serve what ``page`` gives for their number (None: an error); their addresses as host:port."""
 
     def handler(number: int) -> Callable[[Request], object]:
-        async def handle(request: Request) -> Answer:
+        async def handle(request: Request) -> HttpResponse:
             text = page(number)
             if text is None:
-                return Answer(status=503)
-            return Answer(body=text.encode(), headers={"Content-Type": "text/plain; version=0.0.4"})
+                return HttpResponse(status=503)
+            return HttpResponse(body=text.encode(), headers={"Content-Type": "text/plain; version=0.0.4"})
 
         return handle
 
     async with AsyncExitStack() as stack:
-        urls = [await stack.enter_async_context(serving(handler(number))) for number in range(count)]  # type: ignore[arg-type]  # each is a handler
+        urls = [await stack.enter_async_context(serve_on_loopback(handler(number))) for number in range(count)]  # type: ignore[arg-type]  # each is a handler
         yield [url.removeprefix("http://") for url in urls]

@@ -13,18 +13,18 @@ from fake_prometheus import FakePrometheus
 from virtual_time import VirtualLoop, run_virtually
 
 from meshkit_chaos.journal import events as ev
-from meshkit_chaos.journal.recorder import Recorder
-from meshkit_chaos.journal.rows import Timed
+from meshkit_chaos.journal.sample_recorder import Recorder
+from meshkit_chaos.journal.sample_rows import TimedSamples
 from meshkit_chaos.journal.samples import Round
-from meshkit_chaos.measure.access import Door, SourceSecrets
-from meshkit_chaos.measure.exchange import Exchange
-from meshkit_chaos.measure.external import ExternalQuery, ExternalSource
-from meshkit_chaos.measure.loopback import Handler, Request
+from meshkit_chaos.measure.external_source import ExternalSource, FetchConfig
+from meshkit_chaos.measure.loopback_server import Handler, Request
 from meshkit_chaos.measure.prometheus_api import PrometheusApi
-from meshkit_chaos.measure.selecting import selectors_of
-from meshkit_chaos.measure.source import SourceApi
-from meshkit_chaos.promql import labels_of, parse
-from meshkit_chaos.scenario.metric_sources import Access, ExternalMetrics
+from meshkit_chaos.measure.server_access import ServerClient, SourceSecrets
+from meshkit_chaos.measure.server_selectors import build_selectors
+from meshkit_chaos.measure.server_session import ServerSession
+from meshkit_chaos.measure.source_api import SourceApi
+from meshkit_chaos.promql import make_labels, parser
+from meshkit_chaos.scenario.metric_sources import ExternalMetrics, ServerAccess
 from meshkit_chaos.slo import Duration
 
 SECOND = 10**9
@@ -63,14 +63,16 @@ def transport(handler: Handler) -> httpx2.MockTransport:
     return httpx2.MockTransport(handle)
 
 
-def door(handler: Handler, *, headers: Mapping[str, str] | None = None, timeout_s: float = 5) -> Door:
+def door(handler: Handler, *, headers: Mapping[str, str] | None = None, timeout_s: float = 5) -> ServerClient:
     client = httpx2.AsyncClient(transport=transport(handler), headers=headers, follow_redirects=False, timeout=None)
-    return Door(url="http://prom", client=client, secrets=SourceSecrets(folder=Path(), variables={}), timeout_s=timeout_s)
+    return ServerClient(
+        url="http://prom", client=client, secrets=SourceSecrets(folder=Path(), variables={}), timeout_s=timeout_s
+    )
 
 
 def external(**changes: Any) -> ExternalMetrics:
     return ExternalMetrics(
-        **{"access": Access(url="http://prom"), "every": Duration(SECOND), "lag": Duration(300 * MS), **changes}
+        **{"access": ServerAccess(url="http://prom"), "every": Duration(SECOND), "lag": Duration(300 * MS), **changes}
     )
 
 
@@ -80,10 +82,10 @@ class Witness:
 
     recorder: Recorder = field(default_factory=Recorder)
     rounds: list[Round] = field(default_factory=list)
-    samples: list[Mapping[str, Timed]] = field(default_factory=list)
+    samples: list[Mapping[str, TimedSamples]] = field(default_factory=list)
     notes: list[ev.AnyEvent] = field(default_factory=list)
 
-    def on_round(self, round_: Round, samples: Mapping[str, Timed]) -> None:
+    def on_round(self, round_: Round, samples: Mapping[str, TimedSamples]) -> None:
         self.recorder.add_timed(round_, samples)
         self.rounds.append(round_)
         self.samples.append(samples)
@@ -119,10 +121,10 @@ class ScrapedMesh:
             await asyncio.sleep(self.visible_after / SECOND)
             if self._within(self.gone.get(member), due):
                 continue
-            self.server.add(labels_of("up", {"instance": member}), at, float(up))
-            self.server.add(labels_of("scrape_duration_seconds", {"instance": member}), at, 0.005)
+            self.server.add(make_labels("up", {"instance": member}), at, float(up))
+            self.server.add(make_labels("scrape_duration_seconds", {"instance": member}), at, 0.005)
             if up:
-                self.server.add(labels_of("leads", {"instance": member}), at, float(member == next(iter(self.phases))))
+                self.server.add(make_labels("leads", {"instance": member}), at, float(member == next(iter(self.phases))))
 
     def _within(self, span: tuple[int, int] | None, at: int) -> bool:
         return span is not None and span[0] <= at < span[1]
@@ -148,16 +150,16 @@ def watch(
     async def main() -> None:
         clock = OurClock(loop)
         way = door(handler or mesh.server.handle)
-        queries = [parse(query)]
-        asked = ExternalQuery(
+        queries = [parser(query)]
+        asked = FetchConfig(
             server="http://prom",
             external=described,
             members=known,
-            selectors=selectors_of(queries, label="instance", members=known),
+            selectors=build_selectors(queries, label="instance", members=known),
             read=queries[0].selectors,
             metrics=tuple(name for one in queries for name in one.metric_names),
         )
-        chosen = api or PrometheusApi(Exchange(way, clock), flavour=described.flavour)
+        chosen = api or PrometheusApi(ServerSession(way, clock), flavour=described.flavour)
         source = ExternalSource(chosen, asked, clock=clock, on_round=witness.on_round, note=witness.notes.append)
         async with way.client, asyncio.TaskGroup() as group:
             group.create_task(mesh.scrape_for(seconds + 1))

@@ -20,14 +20,14 @@ from metric_source import MS, SECOND, OurClock, Witness, door
 from scraped_past import MEMBERS, QUERIES, Past, Sample
 from virtual_time import VirtualLoop, run_virtually
 
-from meshkit_chaos.measure.exchange import Exchange
-from meshkit_chaos.measure.external import ExternalQuery, ExternalSource
-from meshkit_chaos.measure.loopback import Answer, Handler, Request
+from meshkit_chaos.measure.external_source import ExternalSource, FetchConfig
+from meshkit_chaos.measure.loopback_server import Handler, HttpResponse, Request
 from meshkit_chaos.measure.prometheus_api import PrometheusApi
-from meshkit_chaos.measure.selecting import past_of, selectors_of
-from meshkit_chaos.measure.source import Fetched, Introduction, NoAnswer, RawSeries, SourceWindow
-from meshkit_chaos.promql import label, parse
-from meshkit_chaos.scenario.metric_sources import Access, ExternalMetrics
+from meshkit_chaos.measure.server_selectors import build_selectors, required_history_ns
+from meshkit_chaos.measure.server_session import ServerSession
+from meshkit_chaos.measure.source_api import FetchResult, RawSeries, RequestFailure, ServerInfo, SourceWindow
+from meshkit_chaos.promql import label, parser
+from meshkit_chaos.scenario.metric_sources import ExternalMetrics, ServerAccess
 from meshkit_chaos.slo import Duration
 
 EPOCH = 1_767_225_600 * SECOND
@@ -78,24 +78,24 @@ class _AsItHappened:
 
     def __init__(self, api: PrometheusApi, now: Callable[[], int], whole: SourceWindow) -> None:
         self._api, self._now, self._whole = api, now, whole
-        self._known: dict[str, Fetched] = {}
+        self._known: dict[str, FetchResult] = {}
 
-    async def introduce(self) -> Introduction | NoAnswer:
-        return await self._api.introduce()
+    async def fetch_info(self) -> ServerInfo | RequestFailure:
+        return await self._api.fetch_info()
 
     async def now(self) -> int:
         return self._now() // MS * MS
 
-    async def metric_names(self) -> tuple[str, ...]:
-        return await self._api.metric_names()
+    async def fetch_metric_names(self) -> tuple[str, ...]:
+        return await self._api.fetch_metric_names()
 
-    async def raw(self, selector: str, window: SourceWindow) -> Fetched | NoAnswer:
+    async def raw(self, selector: str, window: SourceWindow) -> FetchResult | RequestFailure:
         if selector not in self._known:
             answer = await self._api.raw(selector, self._whole)
-            assert isinstance(answer, Fetched), answer
+            assert isinstance(answer, FetchResult), answer
             self._known[selector] = answer
         cut = (_inside(series, window) for series in self._known[selector].series)
-        return Fetched(series=tuple(series for series in cut if series.times))
+        return FetchResult(series=tuple(series for series in cut if series.times))
 
 
 def _inside(series: RawSeries, window: SourceWindow) -> RawSeries:
@@ -106,10 +106,10 @@ def _inside(series: RawSeries, window: SourceWindow) -> RawSeries:
 def _handing_on(client: httpx2.Client, url: str) -> Handler:
     """Requests go to the server while virtual time stands still."""
 
-    async def handle(request: Request) -> Answer:
+    async def handle(request: Request) -> HttpResponse:
         kind = {"Content-Type": request.headers.get("content-type", "")}
         answered = client.request(request.method, url + request.path, content=request.body, headers=kind)
-        return Answer(status=answered.status_code, body=answered.content)
+        return HttpResponse(status=answered.status_code, body=answered.content)
 
     return handle
 
@@ -118,23 +118,25 @@ def watched(past: Past, url: str, client: httpx2.Client) -> Witness:
     """What a run that lasts as long as the past would have been given."""
     loop, witness = VirtualLoop(), Witness()
     clock = OurClock(loop)
-    query = parse(QUERIES[past.shape][0])
+    query = parser(QUERIES[past.shape][0])
     members = {past.label_value(member): member for member in MEMBERS}
     lag = Duration(max(300 * MS, past.longest + 50 * MS))
-    described = ExternalMetrics(access=Access(url=url), every=Duration(past.every), lag=lag, member_label=past.member_label)
+    described = ExternalMetrics(
+        access=ServerAccess(url=url), every=Duration(past.every), lag=lag, member_label=past.member_label
+    )
 
     async def main() -> None:
         way = door(_handing_on(client, url))
-        asked = ExternalQuery(
+        asked = FetchConfig(
             server=url,
             external=described,
             members=members,
-            selectors=selectors_of([query], label=past.member_label, members=members),
+            selectors=build_selectors([query], label=past.member_label, members=members),
             metrics=tuple(query.metric_names),
-            past=past_of(query),
+            past=required_history_ns(query),
         )
         whole = SourceWindow(start=began(past) - APART // 4, end=began(past) + APART // 2)
-        real = PrometheusApi(Exchange(way, clock), flavour="prometheus")
+        real = PrometheusApi(ServerSession(way, clock), flavour="prometheus")
         api = _AsItHappened(real, lambda: began(past) + loop.monotonic_ns(), whole)
         source = ExternalSource(api, asked, clock=clock, on_round=witness.on_round, note=witness.notes.append)
         async with way.client, asyncio.TaskGroup() as group:

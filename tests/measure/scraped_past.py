@@ -15,7 +15,7 @@ from functools import cached_property
 from random import Random
 from typing import Literal
 
-from meshkit_chaos.promql import Labels, labels_of
+from meshkit_chaos.promql import Labels, make_labels
 
 MS = 10**6
 SECOND = 10**9
@@ -145,7 +145,7 @@ class Past:
             for metric in ("mesh_is_leader", "mesh_synced", "mesh_errors_total"):
                 value = self.value(metric, member, look)
                 if value is not None:
-                    yield labels_of(metric, bears), at, value
+                    yield make_labels(metric, bears), at, value
 
     def _targets(self) -> Iterator[Sample]:
         """How scrapes went; of another exporter on the same hosts, too, which is down."""
@@ -154,10 +154,10 @@ class Past:
             rng = Random(f"{self.seed}/{member}/looks")
             for at, took in self.scrapes(member):
                 dead = self.layout != "one" and self.value("mesh_synced", member, at + rng.randint(0, took)) is None
-                yield labels_of("up", bears), at, float(not dead)
-                yield labels_of("scrape_duration_seconds", bears), at, took / SECOND
+                yield make_labels("up", bears), at, float(not dead)
+                yield make_labels("scrape_duration_seconds", bears), at, took / SECOND
                 if self.layout == "beside":
-                    yield labels_of("up", {**bears, "job": f"{self.job}-hosts"}), at + self.spacing // 3 // MS * MS, 0.0
+                    yield make_labels("up", {**bears, "job": f"{self.job}-hosts"}), at + self.spacing // 3 // MS * MS, 0.0
 
     def _rules(self, leads: list[Sample]) -> Iterator[Sample]:
         """What each member said last, of scrapes that were over, and the sum of it."""
@@ -170,9 +170,9 @@ class Past:
             last = [values[bisect_right(over, at) - 1] if over[0] <= at else None for over, values in known]
             there = {member: value for member, value in zip(MEMBERS, last, strict=True) if value is not None}
             if there:
-                yield labels_of("mesh:leaders:sum", {"job": self.job}), at // MS * MS, sum(there.values())
+                yield make_labels("mesh:leaders:sum", {"job": self.job}), at // MS * MS, sum(there.values())
             for member, value in there.items():
-                yield labels_of("instance:leads:last", self._bears(member)), at // MS * MS, value
+                yield make_labels("instance:leads:last", self._bears(member)), at // MS * MS, value
 
     def _is_of(self, labels: Labels, member: str) -> bool:
         return (self.member_label, self.label_value(member)) in labels

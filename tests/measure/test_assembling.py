@@ -11,28 +11,28 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from meshkit_chaos.journal.recorder import Recorder
-from meshkit_chaos.journal.rows import Timed
+from meshkit_chaos.journal.sample_recorder import Recorder
+from meshkit_chaos.journal.sample_rows import TimedSamples
 from meshkit_chaos.journal.samples import Round
-from meshkit_chaos.measure.assembling import Assembler, ClockMap, Schedule
-from meshkit_chaos.measure.source import RawSeries
-from meshkit_chaos.promql import NoData, evaluate, labels_of, parse, single
+from meshkit_chaos.measure.round_assembler import ClockMap, RoundAssembler, ScrapeSchedule
+from meshkit_chaos.measure.source_api import RawSeries
+from meshkit_chaos.promql import NoData, evaluator, make_labels, parser, to_single_number
 from meshkit_chaos.promql.series import Labels
 from thoroughness import examples
 
 MS = 10**6
 SECOND = 10**9
 EXACT = ClockMap(offset=0, error=0)
-Given = list[tuple[Round, dict[str, Timed]]]
+Given = list[tuple[Round, dict[str, TimedSamples]]]
 
 
-def assembler_of(members: int, *, begin: int = 0, lag: int = 0) -> Assembler:
+def assembler_of(members: int, *, begin: int = 0, lag: int = 0) -> RoundAssembler:
     names = {f"m{number}": f"member-{number}" for number in range(members)}
-    return Assembler(Schedule(every=SECOND, lag=lag, member_label="instance", members=names), begin=begin)
+    return RoundAssembler(ScrapeSchedule(every=SECOND, lag=lag, member_label="instance", members=names), begin=begin)
 
 
 def series(name: str, instance: str, samples: dict[int, float]) -> RawSeries:
-    return RawSeries(labels_of(name, {"instance": instance}), tuple(samples), tuple(samples.values()))
+    return RawSeries(make_labels(name, {"instance": instance}), tuple(samples), tuple(samples.values()))
 
 
 class Server:
@@ -45,7 +45,7 @@ class Server:
             for name in ("up", "scrape_duration_seconds", "a", "b") if number < members else ("recorded",):
                 gaps = rng.choice([0, 0, 0, 0.1, 0.5])
                 delay = rng.choice([0, 0, 0, 0, 100, 1500]) * MS
-                self.samples[labels_of(name, {"instance": f"m{number}"} if number < members else {})] = [
+                self.samples[make_labels(name, {"instance": f"m{number}"} if number < members else {})] = [
                     ((at * 1000 + phase) * MS, rng.random(), delay) for at in range(1, 50) if rng.random() >= gaps
                 ]
 
@@ -83,7 +83,7 @@ def test_every_sample_that_was_there_in_time_is_given_once(seed: int, members: i
     border, last, owed = 0, -1, False
     for step in steps:
         now += step * MS
-        answer = server.answer(start=assembler.wanted_from, now=now)
+        answer = server.answer(start=assembler.fetch_from, now=now)
         for one in answer:
             labels = dict(one.labels)
             member = f"member-{labels['instance'][1:]}" if "instance" in labels else ""
@@ -96,7 +96,7 @@ def test_every_sample_that_was_there_in_time_is_given_once(seed: int, members: i
                 else:
                     fetched[key] = value
         assembler.take(answer)
-        given_out = list(assembler.due(now, EXACT))
+        given_out = list(assembler.emit_due_rounds(now, EXACT))
         border = max(border, now // (SECOND // 8) * (SECOND // 8))
         if given_out:
             found += samples_in(given_out)
@@ -141,7 +141,7 @@ def test_catching_up_takes_steps_in_proportion(together: bool) -> None:
 
         def caught_up() -> None:
             assembler.take(answer)
-            assert len(list(assembler.due(rounds * SECOND, EXACT))) >= rounds - 2
+            assert len(list(assembler.emit_due_rounds(rounds * SECOND, EXACT))) >= rounds - 2
 
         return caught_up
 
@@ -156,7 +156,7 @@ def test_a_scrape_that_took_no_possible_number_of_seconds_lasts_a_whole_interval
     assembler.take(
         [series("up", "m0", dict.fromkeys(times, 1.0)), series("scrape_duration_seconds", "m0", dict.fromkeys(times, took))]
     )
-    rounds = [round_ for round_, _ in assembler.due(5 * SECOND, EXACT)]
+    rounds = [round_ for round_, _ in assembler.emit_due_rounds(5 * SECOND, EXACT)]
     assert rounds
     assert all(round_.end - round_.tick == SECOND for round_ in rounds)
 
@@ -166,7 +166,7 @@ def test_a_member_that_is_not_scraped_any_more_is_failed_whatever_else_bears_its
     assembler = assembler_of(2)
     times = dict.fromkeys((at * SECOND for at in range(1, 6)), 1.0)
     assembler.take([series("up", "m0", times), series("up", "m1", {SECOND: 1.0, 2 * SECOND: 1.0}), series("a", "m1", times)])
-    failed = [round_.failed for round_, _ in assembler.due(6 * SECOND, EXACT)]
+    failed = [round_.failed for round_, _ in assembler.emit_due_rounds(6 * SECOND, EXACT)]
     assert failed[0] == {}
     assert failed[-1] == {"member-1": "it was not scraped in this interval (there is no `up` series)"}, failed
 
@@ -176,27 +176,27 @@ def test_what_waits_of_others_is_left_out_once_members_have_it() -> None:
     assembler = assembler_of(1)
     assembler.take([series("up", "m0", {SECOND: 1.0}), series("a", "", {SECOND: 7.0, 2 * SECOND: 7.0})])
     assembler.take([series("up", "m0", {2 * SECOND: 1.0}), series("a", "m0", {2 * SECOND: 1.0})])
-    given_out = list(assembler.due(4 * SECOND, EXACT))
+    given_out = list(assembler.emit_due_rounds(4 * SECOND, EXACT))
     assert {(name, value) for name, _, _, value in samples_in(given_out)} == {("up", 1.0), ("a", 1.0)}
 
 
-def rounds_of(assembler: Assembler, series_: list[RawSeries], *, until: int) -> list[Round]:
+def rounds_of(assembler: RoundAssembler, series_: list[RawSeries], *, until: int) -> list[Round]:
     assembler.take(series_)
-    return [round_ for round_, _ in assembler.due(until, EXACT)]
+    return [round_ for round_, _ in assembler.emit_due_rounds(until, EXACT)]
 
 
 def test_no_scrape_is_passed_over_where_the_server_scrapes_more_often_than_said() -> None:
     """An interval of five seconds holds five scrapes of a server that scrapes each second: all of them are rounds."""
-    schedule = Schedule(every=5 * SECOND, lag=0, member_label="instance", members={"m0": "a", "m1": "b"})
+    schedule = ScrapeSchedule(every=5 * SECOND, lag=0, member_label="instance", members={"m0": "a", "m1": "b"})
     ups = [series("up", f"m{number}", {at * SECOND + number * 50 * MS: 1.0 for at in range(40)}) for number in range(2)]
-    rounds = rounds_of(Assembler(schedule, begin=0), ups, until=40 * SECOND)
+    rounds = rounds_of(RoundAssembler(schedule, begin=0), ups, until=40 * SECOND)
     assert len(rounds) >= 39
     assert all(round_.tick - round_.start < 1.1 * SECOND and not round_.failed for round_ in rounds[1:])
 
 
 def labelled(name: str, labels: dict[str, str], value: float = 1.0) -> RawSeries:
     times = range(SECOND, 6 * SECOND, SECOND)
-    return RawSeries(labels_of(name, labels), tuple(times), (value,) * len(times))
+    return RawSeries(make_labels(name, labels), tuple(times), (value,) * len(times))
 
 
 def test_another_exporter_under_the_same_name_says_nothing_of_the_mesh() -> None:
@@ -212,18 +212,18 @@ def test_another_exporter_under_the_same_name_says_nothing_of_the_mesh() -> None
 
 def test_one_target_stands_for_the_members_behind_it() -> None:
     """Where a label of the series tells members apart, their target's up is that of each; who is gone from its page is gone."""
-    schedule = Schedule(every=SECOND, lag=0, member_label="node", members={"m0": "a", "m1": "b"})
-    assembler = Assembler(schedule, begin=0)
+    schedule = ScrapeSchedule(every=SECOND, lag=0, member_label="node", members={"m0": "a", "m1": "b"})
+    assembler = RoundAssembler(schedule, begin=0)
     place = {"instance": "all:1", "job": "mesh"}
     series_ = [labelled("leads", {**place, "node": f"m{number}"}) for number in range(2)]
     short = RawSeries(series_[1].labels, series_[1].times[:2], series_[1].values[:2])
-    assert assembler.without_targets([series_[0], short]) == (("mesh", "all:1"),)
+    assert assembler.find_shared_targets([series_[0], short]) == (("mesh", "all:1"),)
     recorder = Recorder()
     assembler.take([series_[0], short, labelled("up", place)])
-    for round_, samples in assembler.due(6 * SECOND, EXACT):
+    for round_, samples in assembler.emit_due_rounds(6 * SECOND, EXACT):
         assert not round_.failed
         recorder.add_timed(round_, samples)
-    number = single(evaluate(parse("sum(leads)"), recorder, 5 * SECOND), text="")
+    number = to_single_number(evaluator(parser("sum(leads)"), recorder, 5 * SECOND), text="")
     assert (number, len(recorder.rounds_of("scrape"))) == (1.0, 5)
 
 
@@ -241,9 +241,11 @@ def test_one_target_stands_for_the_members_behind_it() -> None:
 def test_what_no_member_exports_is_read_where_it_is_surely_ours(labels: dict[str, str], selected: bool, ours: bool) -> None:
     """A rule without a target's name may be the mesh's; another target's series are not, unless the document selects them."""
     members = {"m0": "a"}
-    assembler = Assembler(Schedule(every=SECOND, lag=0, member_label="instance", members=members, selected=selected), begin=0)
+    assembler = RoundAssembler(
+        ScrapeSchedule(every=SECOND, lag=0, member_label="instance", members=members, selected=selected), begin=0
+    )
     assembler.take([labelled("up", {"instance": "m0", "job": "mesh"}), labelled("x", labels)])
-    given_out = list(assembler.due(6 * SECOND, EXACT))
+    given_out = list(assembler.emit_due_rounds(6 * SECOND, EXACT))
     assert any(name == "x" for name, _, _, _ in samples_in(given_out)) is ours
     assert bool(assembler.belonging.foreign) is not ours
 
@@ -256,9 +258,9 @@ def test_a_rule_that_is_evaluated_seldom_is_there_between_its_samples() -> None:
     assembler.take(
         [ups, labelled("up", {"instance": "m0"}), series("a:b", "", {5 * SECOND: 7.0, 20 * SECOND: 7.0, 35 * SECOND: 8.0})]
     )
-    for round_, samples in assembler.due(100 * SECOND, EXACT):
+    for round_, samples in assembler.emit_due_rounds(100 * SECOND, EXACT):
         recorder.add_timed(round_, samples)
-    values = [single(evaluate(parse("a:b"), recorder, at * SECOND), text="") for at in (4, 6, 34, 36, 70, 75)]
+    values = [to_single_number(evaluator(parser("a:b"), recorder, at * SECOND), text="") for at in (4, 6, 34, 36, 70, 75)]
     assert values[1:5] == [7.0, 7.0, 8.0, 8.0]
     assert isinstance(values[0], NoData)
     assert isinstance(values[5], NoData)
@@ -276,9 +278,9 @@ def test_a_member_that_stamps_its_samples_itself_is_read_whole() -> None:
 def test_a_rule_that_was_evaluated_in_a_long_silence_keeps_its_place() -> None:
     """A server that scrapes more seldom than was said has rounds without scrapes: what came meanwhile is in the right one."""
     assembler, recorder = assembler_of(1), Recorder()
-    rule = RawSeries(labels_of("job:leads:sum", {}), (-299 * SECOND, 1200 * MS), (1.0, 1.0))
+    rule = RawSeries(make_labels("job:leads:sum", {}), (-299 * SECOND, 1200 * MS), (1.0, 1.0))
     assembler.take([series("up", "m0", {5 * SECOND: 1.0}), series("leads", "m0", {5 * SECOND: 1.0}), rule])
-    given = list(assembler.due(6 * SECOND, EXACT))
+    given = list(assembler.emit_due_rounds(6 * SECOND, EXACT))
     for round_, samples in given:
         recorder.add_timed(round_, samples)
     held = [round_.tick for round_, samples in given if 1200 * MS in (row.time for row in samples[""].rows)]
@@ -290,9 +292,9 @@ def test_a_rule_may_come_back_at_the_very_instant_of_a_scrape() -> None:
     assembler, recorder = assembler_of(1), Recorder()
     rule = series("mesh:leaders", "m0", {at * SECOND: 1.0 for at in (1, 2, 5, 6)})
     assembler.take([series("up", "m0", {at * SECOND: 1.0 for at in range(8)}), rule])
-    for round_, samples in assembler.due(8 * SECOND, EXACT):
+    for round_, samples in assembler.emit_due_rounds(8 * SECOND, EXACT):
         recorder.add_timed(round_, samples)
-    assert single(evaluate(parse("mesh:leaders"), recorder, 5 * SECOND)) == 1
+    assert to_single_number(evaluator(parser("mesh:leaders"), recorder, 5 * SECOND)) == 1
 
 
 def test_a_member_costs_nothing_in_rounds_that_have_no_news_of_it() -> None:
@@ -301,7 +303,7 @@ def test_a_member_costs_nothing_in_rounds_that_have_no_news_of_it() -> None:
     def work(apart: int) -> Callable[[], object]:
         assembler = assembler_of(40)
         assembler.take(series("up", f"m{one}", {at * SECOND + one * apart: 1.0 for at in range(20)}) for one in range(40))
-        return lambda: list(assembler.due(20 * SECOND, EXACT))
+        return lambda: list(assembler.emit_due_rounds(20 * SECOND, EXACT))
 
     assert steps_of(work(25 * MS)) < 2 * steps_of(work(MS))
 
@@ -313,11 +315,13 @@ def test_a_member_costs_nothing_in_rounds_that_have_no_news_of_it() -> None:
 def test_a_helper_without_metrics_is_missed_only_if_it_was_scraped_before(optional, scraped_until, failed):
     """A client or a dependency often has no metrics page."""
     names = {"m": "member", "h": "helper"}
-    schedule = Schedule(every=SECOND, lag=0, member_label="instance", members=names, optional=frozenset(["helper"] * optional))
-    assembler = Assembler(schedule, begin=0)
+    schedule = ScrapeSchedule(
+        every=SECOND, lag=0, member_label="instance", members=names, optional=frozenset(["helper"] * optional)
+    )
+    assembler = RoundAssembler(schedule, begin=0)
     ups = {"m": range(12), "h": range(scraped_until)}
     assembler.take(series("up", name, dict.fromkeys((at * SECOND for at in times), 1.0)) for name, times in ups.items())
-    assert {name for round_, _ in assembler.due(11 * SECOND, EXACT) for name in round_.failed} == failed
+    assert {name for round_, _ in assembler.emit_due_rounds(11 * SECOND, EXACT) for name in round_.failed} == failed
 
 
 @pytest.mark.parametrize("scrapes", [5, 40], ids=["one by one", "at once"])
@@ -331,5 +335,5 @@ def test_every_round_that_uses_a_slow_scrape_lasts_until_its_answer(took, scrape
             durations = {at: took if at == slow else 0.001 for at in times}
             columns = {"up": dict.fromkeys(times, 1.0), "scrape_duration_seconds": durations}
             assembler.take(series(name, f"m{number}", samples) for name, samples in columns.items())
-        rounds += [round_ for round_, _ in assembler.due(seen * SECOND, EXACT)]
+        rounds += [round_ for round_, _ in assembler.emit_due_rounds(seen * SECOND, EXACT)]
     assert [one.end for one in rounds if slow <= one.tick < slow + SECOND] == [slow + round(took * SECOND)] * 3

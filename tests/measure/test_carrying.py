@@ -7,12 +7,12 @@ from pathlib import Path
 
 import pytest
 
-from meshkit_chaos.measure.carrying import MEMBERS_PER_PROCESSOR, carries
+from meshkit_chaos.measure.machine_capacity import MEMBERS_PER_CPU, detect_capacity
 
 
 def test_the_processors_of_a_machine_count(tmp_path: Path) -> None:
     """Without a quota it is those that this process may use."""
-    assert carries(groups=tmp_path, proc=tmp_path).members == len(os.sched_getaffinity(0)) * MEMBERS_PER_PROCESSOR
+    assert detect_capacity(cgroups=tmp_path, proc=tmp_path).members == len(os.sched_getaffinity(0)) * MEMBERS_PER_CPU
 
 
 @pytest.mark.parametrize(
@@ -25,12 +25,12 @@ def test_a_container_carries_what_its_quota_allows(tmp_path: Path, files: dict[s
     for name, text in files.items():
         (tmp_path / name).parent.mkdir(exist_ok=True)
         (tmp_path / name).write_text(text + "\n")
-    found = carries(groups=tmp_path, proc=tmp_path)
-    assert found.processors == 0.5
-    assert found.members == MEMBERS_PER_PROCESSOR // 2
+    found = detect_capacity(cgroups=tmp_path, proc=tmp_path)
+    assert found.cpus == 0.5
+    assert found.members == MEMBERS_PER_CPU // 2
 
 
 def test_little_memory_carries_few(tmp_path: Path) -> None:
     """Each member needs some."""
     (tmp_path / "meminfo").write_text("MemTotal: 9 kB\nMemAvailable: 204800 kB\n")
-    assert carries(proc=tmp_path, groups=tmp_path).members == 2
+    assert detect_capacity(proc=tmp_path, cgroups=tmp_path).members == 2

@@ -12,12 +12,12 @@ from past_record import objectives_of, record_of
 from scraped_past import MEMBERS, MS, SECOND, past
 
 from meshkit_chaos.journal.record import Record
-from meshkit_chaos.journal.recorder import Recorder
-from meshkit_chaos.judge.indicators import series_of
-from meshkit_chaos.judge.shares import judge_share
-from meshkit_chaos.measure.assembling import Assembler, ClockMap, Schedule
-from meshkit_chaos.measure.source import RawSeries
-from meshkit_chaos.promql import labels_of
+from meshkit_chaos.journal.sample_recorder import Recorder
+from meshkit_chaos.judge.indicator_series import series_of
+from meshkit_chaos.judge.stay_objectives import judge_stay
+from meshkit_chaos.measure.round_assembler import ClockMap, RoundAssembler, ScrapeSchedule
+from meshkit_chaos.measure.source_api import RawSeries
+from meshkit_chaos.promql import make_labels
 from meshkit_chaos.slo import Band, Indicator, Ratio
 
 ERRORS = Indicator(name="i", query="mesh_errors_total", band=Band.parse("== 0"), kind="event")
@@ -38,8 +38,8 @@ def recorded(*, reset: str = "", slow_ms: int = 0, **errors_ms: Iterable[int]) -
 
     From 17 s to 20 s, members wait for ``slow_ms`` before they read their counters.
     """
-    schedule = Schedule(every=SECOND, lag=0, member_label="instance", members={one: one for one in MEMBERS})
-    assembler, recorder = Assembler(schedule, begin=0), Recorder()
+    schedule = ScrapeSchedule(every=SECOND, lag=0, member_label="instance", members={one: one for one in MEMBERS})
+    assembler, recorder = RoundAssembler(schedule, begin=0), Recorder()
     for member, phase in zip(MEMBERS, (100, 400, 700), strict=True):
         times = tuple(range(phase * MS, HELD.ended, SECOND))
         waits = [slow_ms * MS * (17 * SECOND < time < 20 * SECOND) for time in times]
@@ -48,8 +48,8 @@ def recorded(*, reset: str = "", slow_ms: int = 0, **errors_ms: Iterable[int]) -
         if member == reset:
             counts[18:] = [0.0] * len(counts[18:])
         columns = {"up": [1.0] * len(times), "scrape_duration_seconds": [wait / SECOND for wait in waits], ERRORS.query: counts}
-        assembler.take(RawSeries(labels_of(name, {"instance": member}), times, values) for name, values in columns.items())
-    for round_, samples in assembler.due(HELD.ended, ClockMap(offset=0, error=0)):
+        assembler.take(RawSeries(make_labels(name, {"instance": member}), times, values) for name, values in columns.items())
+    for round_, samples in assembler.emit_due_rounds(HELD.ended, ClockMap(offset=0, error=0)):
         recorder.add_timed(round_, samples)
     return record_of(HELD, SimpleNamespace(notes=(), recorder=recorder))
 
@@ -63,7 +63,7 @@ def test_errors_without_a_break_are_bad_without_a_break() -> None:
     """Guard rails and ``until`` read these same points."""
     record = recorded(m2=range(12_500, 22_400, 50))
     assert states(record, "== 0") == {"bad"}
-    found = judge_share(record, structs.replace(STAYS, allowed=Ratio.parse("30%")), ERRORS)
+    found = judge_stay(record, structs.replace(STAYS, allowed=Ratio.parse("30%")), ERRORS)
     assert (found.verdict, found.share.bad) == ("fail", 10 * SECOND)
 
 
@@ -79,7 +79,7 @@ def test_an_error_at_the_border_of_a_phase_is_never_put_on_the_wrong_side(member
     for at in (*range(7_950, 12_500, 300), *range(27_850, 33_000, 300)):
         right = "fail" if 10_000 < at < 30_000 else "pass"
         near = min(abs(at - 10_000), abs(at - 30_000)) < 2_000
-        assert judge_share(recorded(**{member: [at]}), STAYS, ERRORS).verdict in {right, "inconclusive" if near else right}, at
+        assert judge_stay(recorded(**{member: [at]}), STAYS, ERRORS).verdict in {right, "inconclusive" if near else right}, at
 
 
 @pytest.mark.parametrize("moved_ms", [17_000, 17_250, 17_550, 17_850])
@@ -102,5 +102,5 @@ def test_a_slow_answer_does_not_change_the_rate(good: str, state: str, slow_ms: 
 
 def test_a_reset_is_unknown_until_the_next_scrape_of_its_member() -> None:
     """What it may have lost is not made good by news of the others (trap 9)."""
-    found = judge_share(recorded(reset="m2"), STAYS, ERRORS)
+    found = judge_stay(recorded(reset="m2"), STAYS, ERRORS)
     assert (found.verdict, found.share.unknown) == ("inconclusive", SECOND)

@@ -8,19 +8,19 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from meshkit_chaos.measure import exposition
-from meshkit_chaos.measure.exposition import Parsed, Wanted, parse
-from meshkit_chaos.promql.series import labels_of
+from meshkit_chaos.measure import exposition_parser
+from meshkit_chaos.measure.exposition_parser import MetricFilter, ParsedPage, parse_page
+from meshkit_chaos.promql.series import make_labels
 
-ALL = Wanted(None)
+ALL = MetricFilter(None)
 
 
-def wanted(*names: str) -> Wanted:
-    return Wanted(frozenset(names))
+def wanted(*names: str) -> MetricFilter:
+    return MetricFilter(frozenset(names))
 
 
 def one(line: str) -> tuple[dict[str, str], float]:
-    parsed = parse(line.encode() + b"\n", ALL)
+    parsed = parse_page(line.encode() + b"\n", ALL)
     assert parsed.problems == ()
     ((labels, value),) = parsed.samples
     return dict(labels), value
@@ -29,12 +29,12 @@ def one(line: str) -> tuple[dict[str, str], float]:
 def test_keeps_only_wanted_metrics() -> None:
     """A metric whose name only begins like a wanted one is not that one."""
     page = b'# HELP up x\n# TYPE up gauge\nup 1\nup_total 2\nupper{a="b"} 3\nother 4\n'
-    assert parse(page, wanted("up")).samples == [(labels_of("up", {}), 1.0)]
+    assert parse_page(page, wanted("up")).samples == [(make_labels("up", {}), 1.0)]
 
 
 def test_wanting_nothing_keeps_nothing() -> None:
     """No wanted names give no samples, and no problem either."""
-    assert parse(b"up 1\n", wanted()) == Parsed(samples=[])
+    assert parse_page(b"up 1\n", wanted()) == ParsedPage(samples=[])
 
 
 @pytest.mark.parametrize(
@@ -68,7 +68,7 @@ def test_reads_a_sample_line(line: str, labels: dict[str, str], value: float) ->
 def test_reads_the_values_that_are_no_numbers() -> None:
     """NaN and the infinities are values, and a NaN of a target is never the staleness marker."""
     page = b"a NaN\nb +Inf\nc -Inf\n"
-    values = [value for _, value in parse(page, ALL).samples]
+    values = [value for _, value in parse_page(page, ALL).samples]
     assert math.isnan(values[0])
     assert values[1:] == [math.inf, -math.inf]
 
@@ -108,40 +108,40 @@ def test_reads_the_values_that_are_no_numbers() -> None:
 )
 def test_reports_a_garbled_line(line: str) -> None:
     """A line that is not in the format is a problem that quotes it; the lines around it are still read."""
-    parsed = parse(f"first 1\n{line}\nlast 2\n".encode(), ALL)
+    parsed = parse_page(f"first 1\n{line}\nlast 2\n".encode(), ALL)
     assert len(parsed.problems) == 1
     assert [dict(labels)["__name__"] for labels, _ in parsed.samples] == ["first", "last"]
 
 
 def test_reports_label_values_that_are_not_utf8() -> None:
     """Bytes that are no text are a problem, not an exception."""
-    assert "UTF-8" in parse(b'm{a="\xff"} 1\n', ALL).problems[0]
+    assert "UTF-8" in parse_page(b'm{a="\xff"} 1\n', ALL).problems[0]
 
 
 def test_reports_a_series_that_is_there_twice(golden) -> None:
     """Two values for one series are a problem, in whatever order its labels stand; saying the same twice is none."""
-    assert parse(b"m 1\nm 1\n", ALL).problems == ()
-    parsed = parse(b'm{a="1",b="2"} 1\nm{b="2",a="1"} 9\n', ALL)
+    assert parse_page(b"m 1\nm 1\n", ALL).problems == ()
+    parsed = parse_page(b'm{a="1",b="2"} 1\nm{b="2",a="1"} 9\n', ALL)
     assert [value for _, value in parsed.samples] == [1.0]
     assert parsed.problems == golden
 
 
 def test_refuses_html() -> None:
     """A page of markup gives nothing and says what it is."""
-    parsed = parse(b" \n<!DOCTYPE html><html>m 1\n", ALL)
+    parsed = parse_page(b" \n<!DOCTYPE html><html>m 1\n", ALL)
     assert parsed.samples == []
     assert "HTML" in parsed.problems[0]
 
 
 def test_refuses_a_page_that_may_be_cut_short() -> None:
     """Without the last line feed "12" may be the beginning of "123"."""
-    assert "truncated" in parse(b"m 12", ALL).problems[0]
-    assert parse(b"", ALL) == Parsed(samples=[])
+    assert "truncated" in parse_page(b"m 12", ALL).problems[0]
+    assert parse_page(b"", ALL) == ParsedPage(samples=[])
 
 
 def test_what_is_known_to_be_whole_needs_no_line_feed() -> None:
     """Where the exchange told the length of the page, Prometheus takes its last line as it is, and so do we."""
-    assert parse(b"m 12", ALL, whole=True).samples == [(labels_of("m", {}), 12.0)]
+    assert parse_page(b"m 12", ALL, complete=True).samples == [(make_labels("m", {}), 12.0)]
 
 
 @pytest.mark.parametrize("line", ["m -", "# TYPE m guage", " m 1", 'm{a="1",a="2"} 1', "m\xa01"])
@@ -149,8 +149,8 @@ def test_a_page_is_refused_for_lines_of_no_interest_too(line: str) -> None:
     """A page that Prometheus would not take is no evidence, wherever it is wrong; and so again, when it comes again."""
     some = wanted("up")
     for _ in range(2):
-        assert len(parse(f"up 1\n{line}\n".encode(), some).problems) == 1
-    assert parse(b"up 1\n# TYPE m gauge\nm 1\n", some) == Parsed(samples=[(labels_of("up", {}), 1.0)])
+        assert len(parse_page(f"up 1\n{line}\n".encode(), some).problems) == 1
+    assert parse_page(b"up 1\n# TYPE m gauge\nm 1\n", some) == ParsedPage(samples=[(make_labels("up", {}), 1.0)])
 
 
 OPEN = """# TYPE took_seconds histogram
@@ -163,11 +163,11 @@ took_seconds_count{zone="a,b"} 3 1.7e9
 
 def test_reads_openmetrics() -> None:
     """Seconds, units and exemplars are of this dialect alone; timestamps are returned in milliseconds."""
-    parsed = parse(f"{OPEN}# EOF\n".encode(), ALL, openmetrics=True)
+    parsed = parse_page(f"{OPEN}# EOF\n".encode(), ALL, openmetrics=True)
     assert parsed.problems == ()
     assert [value for _, value in parsed.samples] == [3.0, 3.0]
     assert min(parsed.instants.values()) == 1_700_000_000_000
-    assert parse(OPEN.encode(), ALL).problems
+    assert parse_page(OPEN.encode(), ALL).problems
 
 
 @pytest.mark.parametrize(
@@ -176,27 +176,27 @@ def test_reads_openmetrics() -> None:
 )
 def test_openmetrics_is_strict(line: str) -> None:
     """What the plain format tolerates is refused there, as Prometheus does."""
-    assert len(parse(f"first 1\n{line}\n# EOF\n".encode(), ALL, openmetrics=True).problems) == 1
+    assert len(parse_page(f"first 1\n{line}\n# EOF\n".encode(), ALL, openmetrics=True).problems) == 1
 
 
 def test_openmetrics_must_end_as_it_promises() -> None:
     """What calls itself OpenMetrics and lacks its end was cut short; with its end it needs no line feed."""
-    assert "truncated" in parse(b"m 12\n", ALL, openmetrics=True).problems[0]
-    assert parse(b"m 12\n# EOF", ALL, openmetrics=True).problems == ()
+    assert "truncated" in parse_page(b"m 12\n", ALL, openmetrics=True).problems[0]
+    assert parse_page(b"m 12\n# EOF", ALL, openmetrics=True).problems == ()
 
 
 def test_refuses_pages_and_sample_counts_beyond_the_limits(monkeypatch: pytest.MonkeyPatch) -> None:
     """A page over a limit gives nothing at all: no part of it is evidence."""
-    monkeypatch.setattr(exposition, "MOST_SAMPLES", 2)
-    assert parse(b"a 1\nb 2\nc 3\n", ALL).samples == []
-    assert "more than 2" in parse(b"a 1\nb 2\nc 3\n", ALL).problems[0]
-    monkeypatch.setattr(exposition, "LARGEST_PAGE", 4)
-    assert parse(b"a 1\nb 2\n", ALL) == Parsed(samples=[], problems=("the page has 8 bytes, but the limit is 4",))
+    monkeypatch.setattr(exposition_parser, "MAX_SAMPLES", 2)
+    assert parse_page(b"a 1\nb 2\nc 3\n", ALL).samples == []
+    assert "more than 2" in parse_page(b"a 1\nb 2\nc 3\n", ALL).problems[0]
+    monkeypatch.setattr(exposition_parser, "MAX_PAGE_BYTES", 4)
+    assert parse_page(b"a 1\nb 2\n", ALL) == ParsedPage(samples=[], problems=("the page has 8 bytes, but the limit is 4",))
 
 
 def test_stops_counting_problems() -> None:
     """A page that is garbage throughout does not give a problem for every line."""
-    assert len(parse(b"9\n" * 5000, ALL).problems) == 20
+    assert len(parse_page(b"9\n" * 5000, ALL).problems) == 20
 
 
 names = st.from_regex(r"[a-zA-Z_:][a-zA-Z0-9_:]{0,8}", fullmatch=True)
@@ -215,13 +215,13 @@ def written(name: str, labels: dict[str, str], value: float) -> str:
 
 
 @settings(deadline=None)
-@given(st.lists(st.tuples(series, values), max_size=8, unique_by=lambda item: labels_of(item[0][0], item[0][1])))
+@given(st.lists(st.tuples(series, values), max_size=8, unique_by=lambda item: make_labels(item[0][0], item[0][1])))
 def test_reads_what_was_written(samples: list[tuple[tuple[str, dict[str, str]], float]]) -> None:
     """Any names, label texts and numbers come back exactly."""
     page = "".join(written(name, labels, value) + "\n" for (name, labels), value in samples)
-    parsed = parse(page.encode(), ALL)
+    parsed = parse_page(page.encode(), ALL)
     assert parsed.problems == ()
-    assert [labels for labels, _ in parsed.samples] == [labels_of(name, labels) for (name, labels), _ in samples]
+    assert [labels for labels, _ in parsed.samples] == [make_labels(name, labels) for (name, labels), _ in samples]
     for (_, read), (_, meant) in zip(parsed.samples, samples, strict=True):
         assert read == meant or (math.isnan(read) and math.isnan(meant))
 
@@ -236,19 +236,19 @@ pieces = st.sampled_from(
 def test_never_raises(page: bytes, openmetrics: bool) -> None:
     """Whatever the bytes, there is an answer, and no series is in it twice."""
     for one_wanted in (ALL, wanted("m")):
-        parsed = parse(page, one_wanted, openmetrics=openmetrics)
+        parsed = parse_page(page, one_wanted, openmetrics=openmetrics)
         labels = [found for found, _ in parsed.samples]
         assert len(set(labels)) == len(labels)
 
 
 @settings(deadline=None)
-@given(st.lists(st.tuples(series, values), max_size=6, unique_by=lambda item: labels_of(item[0][0], item[0][1])), st.data())
+@given(st.lists(st.tuples(series, values), max_size=6, unique_by=lambda item: make_labels(item[0][0], item[0][1])), st.data())
 def test_wanting_some_is_filtering_all(samples: list[tuple[tuple[str, dict[str, str]], float]], data: st.DataObject) -> None:
     """Asking for some names gives exactly those of all samples that bear them."""
     page = "".join(written(name, labels, value) + "\n" for (name, labels), value in samples).encode()
     some = data.draw(st.frozensets(st.sampled_from([name for (name, _), _ in samples] or ["m"])))
-    kept = [labels for labels, _ in parse(page, Wanted(some)).samples]
-    assert kept == [labels for labels, _ in parse(page, ALL).samples if dict(labels)["__name__"] in some]
+    kept = [labels for labels, _ in parse_page(page, MetricFilter(some)).samples]
+    assert kept == [labels for labels, _ in parse_page(page, ALL).samples if dict(labels)["__name__"] in some]
 
 
 @pytest.mark.parametrize(
@@ -267,9 +267,9 @@ def test_wanting_some_is_filtering_all(samples: list[tuple[tuple[str, dict[str, 
 )
 def test_names_that_are_spelt_otherwise_are_found(wanted: str, exported: str, same: bool) -> None:
     """An instrument without its unit, with ``_total`` once or twice, or with dots, is the same; parts and relatives are not."""
-    names = Wanted(frozenset({wanted}))
+    names = MetricFilter(frozenset({wanted}))
     line = f'{{"{exported}",a="b"}} 1\n' if "." in exported else f'{exported}{{a="b"}} 1\n'
-    parse(line.encode(), names)
-    assert names.spelt_otherwise() == ({wanted: (exported,)} if same else {})
-    parse(f"{wanted} 1\n".encode(), names)
-    assert names.spelt_otherwise() == {}
+    parse_page(line.encode(), names)
+    assert names.find_alternative_names() == ({wanted: (exported,)} if same else {})
+    parse_page(f"{wanted} 1\n".encode(), names)
+    assert names.find_alternative_names() == {}

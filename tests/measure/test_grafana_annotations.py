@@ -16,9 +16,9 @@ from test_grafana_source import SOURCES, TOKEN, with_token
 from meshkit_chaos.clock import ManualClock
 from meshkit_chaos.errors import CannotRun
 from meshkit_chaos.journal import events as ev
-from meshkit_chaos.measure.annotations import Annotator
-from meshkit_chaos.measure.exchange import Exchange
-from meshkit_chaos.measure.loopback import Answer
+from meshkit_chaos.measure.grafana_annotations import Annotator
+from meshkit_chaos.measure.loopback_server import HttpResponse
+from meshkit_chaos.measure.server_session import ServerSession
 from meshkit_chaos.plan import Capabilities, make_plan
 from meshkit_chaos.scenario.load import load_environment, load_scenarios
 
@@ -47,21 +47,21 @@ INTENDED = ev.FaultIntended(node="leader-dies", fault="kill", members=("etcd-2",
 REVERTED = ev.RevertDone(node="leader-dies")
 
 
-def written(*events: tuple[ev.AnyEvent, float], refuse: tuple[Answer, ...] = ()) -> tuple[FakeGrafana, list[str]]:
+def written(*events: tuple[ev.AnyEvent, float], refuse: tuple[HttpResponse, ...] = ()) -> tuple[FakeGrafana, list[str]]:
     grafana = FakeGrafana(
-        upstream=FakePrometheus(CLOCK).handle, clock=CLOCK, token=TOKEN, datasources=SOURCES, refuse=[*refuse]
+        upstream=FakePrometheus(CLOCK).handle, clock=CLOCK, token=TOKEN, datasources=SOURCES, queued_responses=[*refuse]
     )
     notes: list[str] = []
 
     @asynccontextmanager
-    async def connect() -> AsyncIterator[Exchange]:
+    async def connect() -> AsyncIterator[ServerSession]:
         way = door(with_token(grafana.handle))
         async with way.client:
-            yield Exchange(way, CLOCK)
+            yield ServerSession(way, CLOCK)
 
     async def main() -> None:
         annotator = Annotator(connect)
-        annotator.tell(notes.append)
+        annotator.set_problem_handler(notes.append)
         for event, at in events:
             annotator.read(entry(event, at))
         annotator.stop()
@@ -101,7 +101,7 @@ def test_an_injection_that_failed_is_closed_and_says_so(golden) -> None:
 
 def test_a_refusal_that_passes_is_tried_again() -> None:
     """Grafana asks to wait a moment; the mark is written then."""
-    later = Answer.of({"message": "later"}, status=429, Retry_After="0")
+    later = HttpResponse.from_json({"message": "later"}, status=429, Retry_After="0")
     grafana, notes = written((started(), 0), (INTENDED, 2), (REVERTED, 3), refuse=(later, later))
     (mark,) = grafana.annotations.values()
     assert mark.end is not None
@@ -110,7 +110,7 @@ def test_a_refusal_that_passes_is_tried_again() -> None:
 
 def test_what_grafana_refuses_is_noted_and_changes_nothing(golden) -> None:
     """No permission: it is said once, and the run goes on."""
-    denied = Answer.of({"message": "Permission denied"}, status=403)
+    denied = HttpResponse.from_json({"message": "Permission denied"}, status=403)
     grafana, notes = written((started(), 0), (INTENDED, 2), (REVERTED, 3), refuse=(denied,))
     assert not grafana.annotations
     assert notes == golden
@@ -121,12 +121,12 @@ def test_a_missing_token_is_noted(golden) -> None:
     notes: list[str] = []
 
     @asynccontextmanager
-    async def connect() -> AsyncIterator[Exchange]:
+    async def connect() -> AsyncIterator[ServerSession]:
         raise CannotRun("the token: the environment variable GRAFANA_TOKEN is not set")
         yield
 
     annotator = Annotator(connect)
-    annotator.tell(notes.append)
+    annotator.set_problem_handler(notes.append)
     annotator.stop()
     asyncio.run(annotator.run())
     assert notes == golden

@@ -17,7 +17,7 @@ from meshkit_chaos.journal import events as ev
 from meshkit_chaos.journal.record import Record, fault_windows
 from meshkit_chaos.journal.store import JOURNAL
 from meshkit_chaos.judge.judge import judge
-from meshkit_chaos.measure.loopback import serving
+from meshkit_chaos.measure.loopback_server import serve_on_loopback
 
 pytestmark = [pytest.mark.slow, pytest.mark.lab, pytest.mark.timeout(180)]
 TOKEN = "glsa_for-this-test-only"
@@ -50,7 +50,7 @@ def test_a_run_through_grafana_passes_and_marks_its_fault(tmp_path: Path, monkey
                 token=TOKEN,
                 datasources=(Datasource(uid="prom-uid", name="Prometheus"),),
             )
-            url = await stack.enter_async_context(serving(fake.handle))
+            url = await stack.enter_async_context(serve_on_loopback(fake.handle))
             source = (
                 f"grafana: {{url: '{url}', datasource: {{name: Prometheus}}, token: {{env: TEST_GRAFANA_TOKEN}}, every: 1s,"
                 " lag: 500ms, annotations: true, member_value: '${member.host}:${member.port.client}'}"

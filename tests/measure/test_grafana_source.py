@@ -13,12 +13,12 @@ from virtual_time import VirtualLoop
 
 from meshkit_chaos.clock import ManualClock
 from meshkit_chaos.journal import events as ev
-from meshkit_chaos.measure.exchange import Exchange
-from meshkit_chaos.measure.frames import UnusableAnswer, fetched
-from meshkit_chaos.measure.grafana_api import GrafanaProxy, GrafanaQuery, grafana_api
-from meshkit_chaos.measure.loopback import Answer, Handler, Request
-from meshkit_chaos.measure.source import SourceWindow
-from meshkit_chaos.scenario.metric_sources import GrafanaDetails
+from meshkit_chaos.measure.grafana_api import GrafanaProxy, GrafanaQuery, create_grafana_api
+from meshkit_chaos.measure.grafana_frames import UnusableResponse, parse_frames
+from meshkit_chaos.measure.loopback_server import Handler, HttpResponse, Request
+from meshkit_chaos.measure.server_session import ServerSession
+from meshkit_chaos.measure.source_api import SourceWindow
+from meshkit_chaos.scenario.metric_sources import GrafanaSettings
 
 TOKEN = "glsa_a-service-account"
 PHASES = {"a": 100, "b": 350, "c": 600}
@@ -28,7 +28,7 @@ SOURCES = (Datasource(uid="abc", name="Prometheus"), Datasource(uid="pg", name="
 def with_token(handler: Handler, token: str = TOKEN) -> Handler:
     """As the client would send it: the tests' own way to the fake has no headers of its own."""
 
-    async def handle(request: Request) -> Answer:
+    async def handle(request: Request) -> HttpResponse:
         headers = {**request.headers, "authorization": f"Bearer {token}"}
         return await handler(
             Request(method=request.method, path=request.path, query=request.query, headers=headers, body=request.body)
@@ -38,7 +38,7 @@ def with_token(handler: Handler, token: str = TOKEN) -> Handler:
 
 
 def seen_through(
-    details: GrafanaDetails, *, token: str = TOKEN, seconds: int = 10, ahead_s: float = 0, **fake: object
+    details: GrafanaSettings, *, token: str = TOKEN, seconds: int = 10, ahead_s: float = 0, **fake: object
 ) -> tuple[Witness, FakeGrafana]:
     loop = VirtualLoop()
     clock = OurClock(loop)
@@ -46,7 +46,7 @@ def seen_through(
     grafana = FakeGrafana(upstream=mesh.server.handle, clock=clock, token=TOKEN, datasources=SOURCES, **fake)  # type: ignore[arg-type]  # each test names its own
     described = external(grafana=details)
     way = door(with_token(grafana.handle, token))
-    seen = watch(loop, mesh, seconds=seconds, api=grafana_api(Exchange(way, clock), described), described=described)
+    seen = watch(loop, mesh, seconds=seconds, api=create_grafana_api(ServerSession(way, clock), described), described=described)
     assert not grafana.wrong
     return seen, grafana
 
@@ -55,7 +55,7 @@ def seen_through(
 @pytest.mark.parametrize("named", [{"uid": "abc"}, {"name": "Prometheus"}])
 def test_both_ways_give_the_samples_as_they_were_scraped(via: str, named: dict[str, str]) -> None:
     """Through the proxy or a query, by uid or by name: the same rounds at the same true instants."""
-    seen, _ = seen_through(GrafanaDetails(via=via, **named))  # type: ignore[arg-type]  # the two ways there are
+    seen, _ = seen_through(GrafanaSettings(via=via, **named))  # type: ignore[arg-type]  # the two ways there are
     assert len(seen.rounds) >= 5
     for round_, samples in zip(seen.rounds, seen.samples, strict=True):
         assert not round_.failed
@@ -69,8 +69,8 @@ def test_both_ways_give_the_samples_as_they_were_scraped(via: str, named: dict[s
 
 def test_the_proxy_measures_the_clock_of_prometheus_and_a_query_that_of_grafana(golden) -> None:
     """A query names its instant, so only Grafana's clock can be seen through it, and that is said."""
-    exact, _ = seen_through(GrafanaDetails(uid="abc"), ahead_s=30)
-    coarse, _ = seen_through(GrafanaDetails(uid="abc", via="query"))
+    exact, _ = seen_through(GrafanaSettings(uid="abc"), ahead_s=30)
+    coarse, _ = seen_through(GrafanaSettings(uid="abc", via="query"))
     assert abs(exact.noted(ev.SourceDescribed)[0].offset - 30 * SECOND) < 2 * MS
     assert coarse.problems() == golden
     wide = [round_.tick - round_.start for round_ in coarse.rounds]
@@ -80,7 +80,7 @@ def test_the_proxy_measures_the_clock_of_prometheus_and_a_query_that_of_grafana(
 @pytest.mark.parametrize("step_ms", [1000, 15_000])
 def test_samples_on_steps_are_refused(step_ms: int, golden) -> None:
     """Grafana may put samples on a grid: then they are not those that were scraped, and there is no round at all."""
-    seen, _ = seen_through(GrafanaDetails(uid="abc", via="query"), restep_ms=step_ms, seconds=20)
+    seen, _ = seen_through(GrafanaSettings(uid="abc", via="query"), restep_ms=step_ms, seconds=20)
     assert not [round_ for round_ in seen.rounds if not round_.failed]
     if step_ms == 1000:
         assert seen.problems() == golden
@@ -90,7 +90,7 @@ def test_samples_on_steps_are_refused(step_ms: int, golden) -> None:
 def test_a_notice_is_a_warning() -> None:
     """What Prometheus warned of comes as a notice of the frame, and makes the rounds unknown all the same."""
     seen, _ = seen_through(
-        GrafanaDetails(uid="abc", via="query"), notices=({"severity": "warning", "text": "results truncated"},)
+        GrafanaSettings(uid="abc", via="query"), notices=({"severity": "warning", "text": "results truncated"},)
     )
     assert seen.rounds
     assert all("results truncated" in round_.doubt for round_ in seen.rounds)
@@ -99,13 +99,13 @@ def test_a_notice_is_a_warning() -> None:
 @pytest.mark.parametrize(
     ("details", "token", "said"),
     [
-        (GrafanaDetails(uid="abc"), "wrong", "Unauthorized"),
-        (GrafanaDetails(uid="nope"), TOKEN, "the data source 'nope': responded with status 404: Data source not found"),
-        (GrafanaDetails(name="nope"), TOKEN, "the data source 'nope'"),
-        (GrafanaDetails(uid="pg"), TOKEN, "is of type 'postgres'; expected Prometheus"),
+        (GrafanaSettings(uid="abc"), "wrong", "Unauthorized"),
+        (GrafanaSettings(uid="nope"), TOKEN, "the data source 'nope': responded with status 404: Data source not found"),
+        (GrafanaSettings(name="nope"), TOKEN, "the data source 'nope'"),
+        (GrafanaSettings(uid="pg"), TOKEN, "is of type 'postgres'; expected Prometheus"),
     ],
 )
-def test_what_cannot_be_asked_says_why(details: GrafanaDetails, token: str, said: str) -> None:
+def test_what_cannot_be_asked_says_why(details: GrafanaSettings, token: str, said: str) -> None:
     """A wrong token, an unknown data source or one of another kind gives no round and a reason."""
     seen, _ = seen_through(details, token=token, seconds=3)
     assert seen.rounds == []
@@ -130,7 +130,7 @@ def body(*, fields: list[dict[str, object]] | None = None, values: object = None
 
 def test_a_frame_is_read_column_by_column() -> None:
     """Times are ms, the metric's name is the field's, and labels are sorted."""
-    (series,) = fetched(body(), expression=EXPRESSION, window=WINDOW).series
+    (series,) = parse_frames(body(), expression=EXPRESSION, window=WINDOW).series
     assert series.labels == (("__name__", "up"), ("instance", "a"))
     assert series.times == (1234 * MS, 2234 * MS, 3235 * MS)
     assert series.values == (1, 0, 1)
@@ -155,8 +155,8 @@ def test_a_frame_is_read_column_by_column() -> None:
 )
 def test_what_is_no_raw_series_is_refused(data: bytes, said: str) -> None:
     """Anything but the samples that were asked for, as they were scraped, is no evidence."""
-    with pytest.raises(UnusableAnswer, match=said):
-        fetched(data, expression=EXPRESSION, window=WINDOW)
+    with pytest.raises(UnusableResponse, match=said):
+        parse_frames(data, expression=EXPRESSION, window=WINDOW)
 
 
 @pytest.mark.parametrize(
@@ -183,8 +183,8 @@ def test_the_fake_refuses_what_grafana_refuses(request_: Request, status: int) -
 
 def test_the_two_ways_are_chosen_by_the_description() -> None:
     """``via`` decides; a description without Grafana is our own mistake."""
-    exchange = Exchange(door(FakePrometheus(ManualClock()).handle), ManualClock())
-    assert isinstance(grafana_api(exchange, external(grafana=GrafanaDetails(uid="a"))), GrafanaProxy)
-    assert isinstance(grafana_api(exchange, external(grafana=GrafanaDetails(uid="a", via="query"))), GrafanaQuery)
+    exchange = ServerSession(door(FakePrometheus(ManualClock()).handle), ManualClock())
+    assert isinstance(create_grafana_api(exchange, external(grafana=GrafanaSettings(uid="a"))), GrafanaProxy)
+    assert isinstance(create_grafana_api(exchange, external(grafana=GrafanaSettings(uid="a", via="query"))), GrafanaQuery)
     with pytest.raises(ValueError, match="not a Grafana"):
-        grafana_api(exchange, external())
+        create_grafana_api(exchange, external())

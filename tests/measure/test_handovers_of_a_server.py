@@ -11,11 +11,11 @@ from past_record import objectives_of, record_of
 from scraped_past import MEMBERS, MS, SECOND, past
 
 from meshkit_chaos.journal import events as ev
-from meshkit_chaos.journal.recorder import Recorder
+from meshkit_chaos.journal.sample_recorder import Recorder
 from meshkit_chaos.judge.objectives import judge_objective
-from meshkit_chaos.measure.assembling import Assembler, ClockMap, Schedule
-from meshkit_chaos.measure.source import RawSeries
-from meshkit_chaos.promql import labels_of
+from meshkit_chaos.measure.round_assembler import ClockMap, RoundAssembler, ScrapeSchedule
+from meshkit_chaos.measure.source_api import RawSeries
+from meshkit_chaos.promql import make_labels
 from meshkit_chaos.slo import Band, Duration, Indicator
 
 HELD = replace(
@@ -37,14 +37,14 @@ Leading = list[tuple[str, int, int]]
 
 def verdicts(query: str, leading: Leading, stated: int = SECOND) -> set[str]:
     """Members lead from and until so many ms. They are scraped 100, 400 and 700 ms after each second."""
-    schedule = Schedule(every=stated, lag=0, member_label="instance", members={one: one for one in MEMBERS})
-    assembler, recorder = Assembler(schedule, begin=0), Recorder()
+    schedule = ScrapeSchedule(every=stated, lag=0, member_label="instance", members={one: one for one in MEMBERS})
+    assembler, recorder = RoundAssembler(schedule, begin=0), Recorder()
     for member, phase in zip(MEMBERS, (100, 400, 700), strict=True):
         times = tuple(range(phase * MS, HELD.ended, SECOND))
         leads = [float(any(who == member and start <= time / MS < end for who, start, end in leading)) for time in times]
         columns = {"up": [1.0] * len(times), "mesh_is_leader": leads}
-        assembler.take(RawSeries(labels_of(name, {"instance": member}), times, values) for name, values in columns.items())
-    for round_, samples in assembler.due(HELD.ended, ClockMap(offset=0, error=0)):
+        assembler.take(RawSeries(make_labels(name, {"instance": member}), times, values) for name, values in columns.items())
+    for round_, samples in assembler.emit_due_rounds(HELD.ended, ClockMap(offset=0, error=0)):
         recorder.add_timed(round_, samples)
     record = record_of(HELD, SimpleNamespace(notes=(structs.replace(SERVER, every=stated),), recorder=recorder))
     converge, stay = objectives_of(HELD)

@@ -10,12 +10,12 @@ import httpx2
 import pytest
 from virtual_time import VirtualLoop, run_virtually
 
-from meshkit_chaos.environments.kinds.simulated.handing import HandingClient
-from meshkit_chaos.indicators import Facts, Follower
-from meshkit_chaos.journal.recorder import Recorder
-from meshkit_chaos.measure.fetch import NoPage, fetch
-from meshkit_chaos.measure.probes import Prober
-from meshkit_chaos.network.stopwatch import instrument_failed, instrument_time, through_relay
+from meshkit_chaos.environments.kinds.simulated.http_client import SimulatedHttpClient
+from meshkit_chaos.indicators import IndicatorTracker, JournalFacts
+from meshkit_chaos.journal.sample_recorder import Recorder
+from meshkit_chaos.measure.page_fetcher import ScrapeFailure, fetch_page
+from meshkit_chaos.measure.prober import Prober
+from meshkit_chaos.network.request_stopwatch import pause_stopwatch, register_relay, report_tool_failure
 from meshkit_chaos.slo import Band, CheckResult, Duration, Indicator, Probe, TcpCheck
 
 MS = 10**6
@@ -36,7 +36,7 @@ def stall(at: float, lasting: float) -> Trouble:
 
 def lookup(lasting: float) -> Trouble:
     async def trouble(loop: VirtualLoop) -> None:
-        with instrument_time("the lookup"):
+        with pause_stopwatch("the lookup"):
             await asyncio.sleep(lasting)
 
     return trouble
@@ -45,7 +45,7 @@ def lookup(lasting: float) -> Trouble:
 def relay(hangs_for: float) -> Trouble:
     async def trouble(loop: VirtualLoop) -> None:
         until = loop.time() + hangs_for
-        through_relay("the relay", lambda: asyncio.sleep(max(0.01, until - loop.time())))
+        register_relay("the relay", lambda: asyncio.sleep(max(0.01, until - loop.time())))
         await asyncio.sleep(hangs_for)
 
     return trouble
@@ -53,13 +53,13 @@ def relay(hangs_for: float) -> Trouble:
 
 def distant_relay(ping_takes: float) -> Trouble:
     async def trouble(loop: VirtualLoop) -> None:
-        through_relay("the relay", lambda: asyncio.sleep(ping_takes))
+        register_relay("the relay", lambda: asyncio.sleep(ping_takes))
 
     return trouble
 
 
 async def broken_lookup(loop: VirtualLoop) -> None:
-    instrument_failed("the lookup failed")
+    report_tool_failure("the lookup failed")
     raise ConnectionError
 
 
@@ -89,7 +89,7 @@ def points_of(query: str, band: str, members: dict[str, tuple[Trouble, float]]) 
     """The states of an indicator in one round of a probe with a timeout of 500 ms."""
     loop, recorder, states = VirtualLoop(), Recorder(), []
     probe = Probe(name="p", check=TcpCheck(address="x:1"), every=Duration.parse("100s"), timeout=Duration(500 * MS))
-    follower = Follower(Indicator(name="i", query=query, band=Band.parse(band), source="p", probe=probe), {"p": probe})
+    follower = IndicatorTracker(Indicator(name="i", query=query, band=Band.parse(band), source="p", probe=probe), {"p": probe})
 
     async def check(member: str, *_: object) -> CheckResult:
         trouble, latency = members[member]
@@ -102,7 +102,7 @@ def points_of(query: str, band: str, members: dict[str, tuple[Trouble, float]]) 
 
     def on_round(*round_and_samples: object) -> None:
         recorder.add(*round_and_samples)
-        states.append(follower.at(recorder, round_and_samples[0], Facts()).state)
+        states.append(follower.at(recorder, round_and_samples[0], JournalFacts()).state)
 
     prober = Prober(probe=probe, members=members, check=check, clock=loop, on_round=on_round, timed="duration" in query)
     loop.call_later(0.0005, prober.stop)
@@ -126,8 +126,10 @@ def test_a_scrape_is_never_failed_by_the_instrument(trouble: Trouble, latency: f
         await asyncio.sleep(min(latency, 3000))
         return httpx2.Response(200, content=b"x 1\n")
 
-    page = run_virtually(loop, fetch(HandingClient(answer), "http://a/metrics", within=Duration(500 * MS), largest=100))
-    assert (isinstance(page, NoPage) and not page.instrument) == (state == "bad")
+    page = run_virtually(
+        loop, fetch_page(SimulatedHttpClient(answer), "http://a/metrics", within=Duration(500 * MS), max_bytes=100)
+    )
+    assert (isinstance(page, ScrapeFailure) and not page.instrument) == (state == "bad")
 
 
 @pytest.mark.parametrize(

@@ -7,23 +7,30 @@ from pathlib import Path
 
 import pytest
 
-from meshkit_chaos.journal.machine_series import DISK, HELD_UP, MEMORY, PROCESSOR, UNTHROTTLED, WAITED
-from meshkit_chaos.measure.machine import LocalMachine
+from meshkit_chaos.journal.machine_metrics import (
+    CPU_SECONDS,
+    DISK_BYTES,
+    MEMBER_WAIT_SECONDS,
+    MEMORY_BYTES,
+    PRESSURE_SECONDS,
+    UNTHROTTLED,
+)
+from meshkit_chaos.measure.machine_load import LocalMachine
 from meshkit_chaos.promql.series import label
 
 STAT = "7 (a (b) c) S 1 1 1 0 -1 4194304 100 0 0 0 {user} {system} 0 0 20 0 1 0 {started} 1000000 2048 1 1\n"
 
 
 def told(machine: LocalMachine) -> dict[tuple[str, str], float]:
-    samples, _ = machine.look()
+    samples, _ = machine.read_load()
     return {(label(one, "__name__"), label(one, "of") or label(one, "for")): value for one, value in samples}
 
 
 def test_this_machine_tells_of_itself() -> None:
     """Processor time and memory are there on every Linux, and our own process is a part of the whole."""
     found = told(LocalMachine(lambda: [os.getpid()]))
-    assert 0 < found[PROCESSOR, "members"] <= found[PROCESSOR, "all"]
-    assert 0 < found[MEMORY, "members"] < found[MEMORY, "all"]
+    assert 0 < found[CPU_SECONDS, "members"] <= found[CPU_SECONDS, "all"]
+    assert 0 < found[MEMORY_BYTES, "members"] < found[MEMORY_BYTES, "all"]
 
 
 def staged(folder: Path, *, user: int = 100, started: int = 5) -> Path:
@@ -48,23 +55,23 @@ def test_each_figure_is_read_from_its_place(tmp_path: Path) -> None:
     """Busy, idle and stolen time, who waited, memory and disk, of all and of the members."""
     found = told(LocalMachine(lambda: [7], proc=staged(tmp_path)))
     assert found == {
-        (PROCESSOR, "all"): 243,
-        (PROCESSOR, "nobody"): 520,
-        (PROCESSOR, "host"): 40,
-        (PROCESSOR, "members"): 100,
-        (MEMORY, "all"): 600 * 1024,
-        (MEMORY, "nobody"): 400 * 1024,
-        (MEMORY, "members"): 2048 * os.sysconf("SC_PAGE_SIZE"),
-        (DISK, "all"): 30 * 1024,
-        (DISK, "members"): 8192,
-        (WAITED, "processor"): 2.5,
-        (HELD_UP, "processor"): 3.0,
+        (CPU_SECONDS, "all"): 243,
+        (CPU_SECONDS, "nobody"): 520,
+        (CPU_SECONDS, "host"): 40,
+        (CPU_SECONDS, "members"): 100,
+        (MEMORY_BYTES, "all"): 600 * 1024,
+        (MEMORY_BYTES, "nobody"): 400 * 1024,
+        (MEMORY_BYTES, "members"): 2048 * os.sysconf("SC_PAGE_SIZE"),
+        (DISK_BYTES, "all"): 30 * 1024,
+        (DISK_BYTES, "members"): 8192,
+        (PRESSURE_SECONDS, "processor"): 2.5,
+        (MEMBER_WAIT_SECONDS, "processor"): 3.0,
     }
 
 
 def test_what_is_missing_is_told_and_not_made_up(tmp_path: Path) -> None:
     """A kernel without `/proc/pressure/memory` gives no series of it, and the reason."""
-    _, failed = LocalMachine(lambda: [7, 8], proc=staged(tmp_path)).look()
+    _, failed = LocalMachine(lambda: [7, 8], proc=staged(tmp_path)).read_load()
     assert failed.keys() == {"pressure on memory", "pressure on disk"}
     assert "FileNotFoundError" in failed["pressure on memory"]
 
@@ -72,9 +79,9 @@ def test_what_is_missing_is_told_and_not_made_up(tmp_path: Path) -> None:
 def test_a_member_that_was_replaced_takes_nothing_back(tmp_path: Path) -> None:
     """What a process used stays counted when another one has its pid."""
     machine = LocalMachine(lambda: [7], proc=staged(tmp_path))
-    assert told(machine)[PROCESSOR, "members"] == 100
+    assert told(machine)[CPU_SECONDS, "members"] == 100
     staged(tmp_path, user=3, started=9)
-    assert told(machine)[PROCESSOR, "members"] == 103
+    assert told(machine)[CPU_SECONDS, "members"] == 103
 
 
 @pytest.mark.parametrize(
@@ -84,10 +91,10 @@ def test_a_member_that_was_replaced_takes_nothing_back(tmp_path: Path) -> None:
 def test_waits_under_a_cpu_limit_are_kept_apart(tmp_path: Path, cgroup: str, waited: float | None) -> None:
     """The three seconds that a throttled member waited are the fault's doing."""
     (staged(tmp_path) / "7" / "cgroup").write_text(f"1:cpuset:/\n{cgroup}\n")
-    assert told(LocalMachine(lambda: [7], proc=tmp_path)).get((HELD_UP, UNTHROTTLED)) == waited
+    assert told(LocalMachine(lambda: [7], proc=tmp_path)).get((MEMBER_WAIT_SECONDS, UNTHROTTLED)) == waited
 
 
 def test_a_members_own_disk_is_not_counted_twice(tmp_path: Path) -> None:
     """What passes through a loop device is counted again on the disk underneath."""
     (staged(tmp_path) / "diskstats").write_text("7 0 loop0 1 0 10 0 1 0 20 0\n8 0 sda 1 0 10 0 1 0 20 0\n")
-    assert told(LocalMachine(lambda: [7], proc=tmp_path))[DISK, "all"] == 15 * 1024
+    assert told(LocalMachine(lambda: [7], proc=tmp_path))[DISK_BYTES, "all"] == 15 * 1024

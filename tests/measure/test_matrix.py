@@ -11,8 +11,8 @@ import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st
 
-from meshkit_chaos.measure.matrix import NotRawError, _at_once, _one_by_one, read_matrix
-from meshkit_chaos.measure.source import UNREADABLE, RawSeries, SourceWindow
+from meshkit_chaos.measure.prometheus_matrix import NotMatrixError, _decode_samples_fast, _decode_samples_slow, parse_matrix
+from meshkit_chaos.measure.source_api import DECODE_ERRORS, RawSeries, SourceWindow
 
 MS = 10**6
 ALL = SourceWindow(start=0, end=10**19)
@@ -28,9 +28,9 @@ def bits(numbers: list[float]) -> list[bytes]:
 
 
 def agree(written: bytes) -> None:
-    found = _at_once(written)
+    found = _decode_samples_fast(written)
     if found is not None:
-        slowly = _one_by_one(written)
+        slowly = _decode_samples_slow(written)
         assert [bits(part) for part in found] == [bits(part) for part in slowly]
 
 
@@ -59,8 +59,8 @@ def test_what_is_no_list_of_samples_is_not_read_at_once(text: str) -> None:
 
 def test_ordinary_samples_are_read_at_once() -> None:
     """As Prometheus writes them, whole seconds and milliseconds."""
-    assert _at_once(b'[[1700000000,"1"],[1700000001.001,"2.5e-7"]]') == ([1700000000, 1700000001.001], [1, 2.5e-7])
-    assert _at_once(b'[[1700000000.5,"-3"]]') == ([1700000000.5], [-3])
+    assert _decode_samples_fast(b'[[1700000000,"1"],[1700000001.001,"2.5e-7"]]') == ([1700000000, 1700000001.001], [1, 2.5e-7])
+    assert _decode_samples_fast(b'[[1700000000.5,"-3"]]') == ([1700000000.5], [-3])
 
 
 def matrix(*series: tuple[dict[str, str], list[list[object]]]) -> msgspec.Raw:
@@ -75,7 +75,7 @@ def test_the_window_cuts_and_series_without_samples_in_it_are_left_out() -> None
         ({"a": "2"}, [[1, "1"]]),
         ({"a": "3"}, [[1, "9"], [2, "8"], [3, "7"], [4, "6"]]),
     )
-    first, second = read_matrix(data, SourceWindow(start=1000 * MS, end=3000 * MS))
+    first, second = parse_matrix(data, SourceWindow(start=1000 * MS, end=3000 * MS))
     assert (first.labels, first.times, repr(tuple(first.values))) == (
         (("a", "1"), ("b", "2")),
         (2000 * MS, 3000 * MS),
@@ -87,7 +87,7 @@ def test_the_window_cuts_and_series_without_samples_in_it_are_left_out() -> None
 def test_series_that_were_scraped_together_share_their_instants() -> None:
     """The instants of the next series are the same object where they are the same."""
     values: list[list[object]] = [[1, "1"], [2, "2"]]
-    first, second = read_matrix(matrix(({"a": "1"}, values), ({"a": "2"}, values)), ALL)
+    first, second = parse_matrix(matrix(({"a": "1"}, values), ({"a": "2"}, values)), ALL)
     assert first.times is second.times
 
 
@@ -97,12 +97,12 @@ def test_series_that_were_scraped_together_share_their_instants() -> None:
 )
 def test_what_cannot_be_samples_is_refused(values: list[list[object]] | None) -> None:
     """Instants that do not increase, values that are no numbers, samples of another form."""
-    with pytest.raises(UNREADABLE):
-        read_matrix(matrix(({"a": "1"}, values or [])) if values else matrix(({"a": "1"}, None)), ALL)  # type: ignore[arg-type]  # what a server may send
+    with pytest.raises(DECODE_ERRORS):
+        parse_matrix(matrix(({"a": "1"}, values or [])) if values else matrix(({"a": "1"}, None)), ALL)  # type: ignore[arg-type]  # what a server may send
 
 
 @pytest.mark.parametrize(("kind", "result"), [("vector", [{"metric": {}, "value": [1, "2"]}]), ("scalar", [1, "2"])])
 def test_another_kind_of_answer_is_named(kind: str, result: object) -> None:
     """An answer that holds no raw samples says what it holds instead."""
-    with pytest.raises(NotRawError, match=kind):
-        read_matrix(msgspec.Raw(json.dumps({"resultType": kind, "result": result}).encode()), ALL)
+    with pytest.raises(NotMatrixError, match=kind):
+        parse_matrix(msgspec.Raw(json.dumps({"resultType": kind, "result": result}).encode()), ALL)

@@ -12,9 +12,9 @@ from certificates import made_certificates, server_side
 
 from meshkit_chaos.environments.checks import run_check
 from meshkit_chaos.errors import CannotRun
-from meshkit_chaos.measure.fetch import NoPage, Page, fetch, scrape_client
-from meshkit_chaos.measure.loopback import Answer, Request, serving
-from meshkit_chaos.network.clients import member_client, refuse_unreadable
+from meshkit_chaos.measure.loopback_server import HttpResponse, Request, serve_on_loopback
+from meshkit_chaos.measure.page_fetcher import MetricsPage, ScrapeFailure, create_scrape_client, fetch_page
+from meshkit_chaos.network.http_clients import member_client, require_usable_certificates
 from meshkit_chaos.scenario.load import load_environment
 from meshkit_chaos.scenario.metric_sources import TlsFiles
 from meshkit_chaos.slo import Duration, HttpCheck
@@ -37,15 +37,15 @@ def certificates(tmp_path_factory: pytest.TempPathFactory) -> Path:
     return made_certificates(tmp_path_factory.mktemp("certificates"))
 
 
-async def _ready(_: Request) -> Answer:
-    return Answer(body=b"m 1\n")
+async def _ready(_: Request) -> HttpResponse:
+    return HttpResponse(body=b"m 1\n")
 
 
 async def _seen(url: str, files: TlsFiles | None, folder: Path) -> tuple[bool, bool]:
     """Whether a check holds, and whether a page comes."""
-    async with member_client(files, folder) as client, scrape_client(1, files, folder) as scraping:
+    async with member_client(files, folder) as client, create_scrape_client(1, files, folder) as scraping:
         found = await run_check(HttpCheck(url=url), client=client, timeout=WITHIN)
-        return found.ok, isinstance(await fetch(scraping, url, within=WITHIN, largest=100), Page)
+        return found.ok, isinstance(await fetch_page(scraping, url, within=WITHIN, max_bytes=100), MetricsPage)
 
 
 @pytest.mark.parametrize(
@@ -67,7 +67,7 @@ def test_members_behind_an_own_authority_are_seen(  # one row a way to say whom 
         monkeypatch.setenv("SSL_CERT_FILE", str(certificates / "ca.pem"))
 
     async def work() -> tuple[bool, bool]:
-        async with serving(_ready, tls=server_side(certificates, asks_for_client=asks_for_client)) as url:
+        async with serve_on_loopback(_ready, tls=server_side(certificates, asks_for_client=asks_for_client)) as url:
             return await _seen(url, files, certificates)
 
     assert asyncio.run(work()) == (works, works)
@@ -85,7 +85,7 @@ def test_the_document_names_the_certificates() -> None:
 def test_certificates_that_cannot_be_read_are_told_before_a_run(tmp_path: Path, golden) -> None:
     """And where an environment is opened all the same, to undo something in it, they are the cause of what fails."""
     with pytest.raises(CannotRun) as raised:
-        refuse_unreadable(KNOWN, tmp_path)
+        require_usable_certificates(KNOWN, tmp_path)
     assert str(raised.value) == golden
 
     async def work() -> str:
@@ -124,8 +124,8 @@ def run_against(member: LettingGo, work: Callable[[str], Awaitable[list[bool]]])
 
 
 async def _scraped(url: str) -> list[bool]:
-    async with scrape_client(1) as client:
-        return [isinstance(await fetch(client, url, within=WITHIN, largest=100), Page) for _ in range(4)]
+    async with create_scrape_client(1) as client:
+        return [isinstance(await fetch_page(client, url, within=WITHIN, max_bytes=100), MetricsPage) for _ in range(4)]
 
 
 async def _checked(url: str) -> list[bool]:
@@ -161,10 +161,13 @@ def test_what_changes_something_is_not_sent_twice() -> None:
 def test_a_page_that_cannot_be_had_says_why(certificates: Path) -> None:
     """An authority that nobody vouches for is told in the words of TLS."""
 
-    async def work() -> Page | NoPage:
-        async with serving(_ready, tls=server_side(certificates, asks_for_client=False)) as url, scrape_client(1) as client:
-            return await fetch(client, url, within=WITHIN, largest=100)
+    async def work() -> MetricsPage | ScrapeFailure:
+        async with (
+            serve_on_loopback(_ready, tls=server_side(certificates, asks_for_client=False)) as url,
+            create_scrape_client(1) as client,
+        ):
+            return await fetch_page(client, url, within=WITHIN, max_bytes=100)
 
     found = asyncio.run(work())
-    assert isinstance(found, NoPage)
+    assert isinstance(found, ScrapeFailure)
     assert "certificate verify failed" in found.cause

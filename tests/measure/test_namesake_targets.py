@@ -2,23 +2,26 @@
 
 from __future__ import annotations
 
-from meshkit_chaos.journal.recorder import Recorder
-from meshkit_chaos.measure.assembling import Assembler, ClockMap, Schedule
-from meshkit_chaos.measure.source import RawSeries
-from meshkit_chaos.promql import evaluate, labels_of, parse, single
+from meshkit_chaos.journal.sample_recorder import Recorder
+from meshkit_chaos.measure.round_assembler import ClockMap, RoundAssembler, ScrapeSchedule
+from meshkit_chaos.measure.source_api import RawSeries
+from meshkit_chaos.promql import evaluator, make_labels, parser, to_single_number
 
 SECOND = 10**9
 
 
 def raw(name: str, value: float, seconds: range, **labels: str) -> RawSeries:
     times = tuple(second * SECOND for second in seconds)
-    return RawSeries(labels_of(name, {"job": "mesh", "pod": "a", **labels}), times, (value,) * len(times))
+    return RawSeries(make_labels(name, {"job": "mesh", "pod": "a", **labels}), times, (value,) * len(times))
 
 
 def recorded(*series: RawSeries) -> Recorder:
-    assembler, recorder = Assembler(Schedule(every=SECOND, lag=0, member_label="pod", members={"a": "a"}), begin=0), Recorder()
+    assembler, recorder = (
+        RoundAssembler(ScrapeSchedule(every=SECOND, lag=0, member_label="pod", members={"a": "a"}), begin=0),
+        Recorder(),
+    )
     assembler.take(series)
-    for round_, samples in assembler.due(12 * SECOND, ClockMap(offset=0, error=0)):
+    for round_, samples in assembler.emit_due_rounds(12 * SECOND, ClockMap(offset=0, error=0)):
         recorder.add_timed(round_, samples)
     return recorder
 
@@ -28,7 +31,7 @@ def test_the_series_of_a_replaced_target_end() -> None:
     old = [raw(name, 1.0, range(1, 5), instance="10.0.0.1:80") for name in ("up", "leads")]
     new = [raw("up", 1.0, range(5, 12), instance="10.0.0.2:80"), raw("leads", 0.0, range(5, 12), instance="10.0.0.2:80")]
     recorder = recorded(*old, *new)
-    assert [single(evaluate(parse("sum(leads)"), recorder, at * SECOND)) for at in (4, 6, 11)] == [1, 0, 0]
+    assert [to_single_number(evaluator(parser("sum(leads)"), recorder, at * SECOND)) for at in (4, 6, 11)] == [1, 0, 0]
 
 
 def test_a_namesake_that_no_query_selects_does_not_fail_the_member() -> None:

@@ -13,8 +13,8 @@ import pytest
 from metric_servers import HOW_TO_INSTALL, is_installed, scraping, until_ready
 
 from meshkit_chaos.clock import SystemClock
-from meshkit_chaos.measure.exposition import Wanted, parse
-from meshkit_chaos.measure.loopback import Answer, Request, serving
+from meshkit_chaos.measure.exposition_parser import MetricFilter, parse_page
+from meshkit_chaos.measure.loopback_server import HttpResponse, Request, serve_on_loopback
 
 pytestmark = pytest.mark.slow
 PAGES = 800
@@ -96,11 +96,11 @@ def written(now_ms: int) -> list[tuple[bytes, bool]]:
 async def taken(pages: list[tuple[bytes, bool]], folder: Path) -> list[tuple[bool, dict[Any, float], str]]:
     """Of each page whether the server took it, the series that it has then, and its complaint."""
 
-    async def handle(request: Request) -> Answer:
+    async def handle(request: Request) -> HttpResponse:
         body, openmetrics = pages[int(request.path[1:])]
-        return Answer(body=body, headers={"Content-Type": KINDS[openmetrics]})
+        return HttpResponse(body=body, headers={"Content-Type": KINDS[openmetrics]})
 
-    async with serving(handle) as url, httpx2.AsyncClient(trust_env=False) as client:
+    async with serve_on_loopback(handle) as url, httpx2.AsyncClient(trust_env=False) as client:
         target = url.removeprefix("http://")
         each = [
             {"targets": [target], "labels": {"__metrics_path__": f"/{number}", "page": str(number)}}
@@ -144,7 +144,7 @@ def test_pages_are_taken_as_prometheus_takes_them(tmp_path: Path) -> None:
     found = asyncio.run(asyncio.wait_for(taken(pages, tmp_path), 60))
     differing = []
     for (body, openmetrics), (is_up, series, said) in zip(pages, found, strict=True):
-        parsed = parse(body, Wanted(None), openmetrics=openmetrics, whole=True)
+        parsed = parse_page(body, MetricFilter(None), openmetrics=openmetrics, complete=True)
         if any(STRICTER in problem for problem in parsed.problems):
             continue
         mine = dict(parsed.samples)

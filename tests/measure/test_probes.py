@@ -13,9 +13,9 @@ from hypothesis import strategies as st
 from virtual_time import VirtualLoop, run_virtually
 
 from meshkit_chaos.clock import ManualClock
-from meshkit_chaos.journal.recorder import MemberSamples
+from meshkit_chaos.journal.sample_recorder import MemberSamples
 from meshkit_chaos.journal.samples import Round
-from meshkit_chaos.measure.probes import Prober, RunCheck
+from meshkit_chaos.measure.prober import Prober, RunCheck
 from meshkit_chaos.slo import Check, CheckResult, Duration, Probe, TcpCheck
 from thoroughness import examples
 

@@ -18,16 +18,16 @@ from misbehaving_targets import closed_address
 from meshkit_chaos.clock import ManualClock, SystemClock
 from meshkit_chaos.errors import CannotRun
 from meshkit_chaos.journal import events as ev
-from meshkit_chaos.measure.access import SourceSecrets, open_door
-from meshkit_chaos.measure.connecting import Connection
-from meshkit_chaos.measure.exchange import Exchange
-from meshkit_chaos.measure.loopback import Answer, Handler, Request, serving
+from meshkit_chaos.measure.loopback_server import Handler, HttpResponse, Request, serve_on_loopback
 from meshkit_chaos.measure.prometheus_api import PrometheusApi
 from meshkit_chaos.measure.sampler import Sampler
-from meshkit_chaos.measure.source import Fetched, NoAnswer, SourceWindow
-from meshkit_chaos.network.clients import tls_context
-from meshkit_chaos.promql import labels_of
-from meshkit_chaos.scenario.metric_sources import Access, BasicAuth, Flavour, SecretRef, TlsFiles
+from meshkit_chaos.measure.server_access import SourceSecrets, open_server_client
+from meshkit_chaos.measure.server_connection import ServerConnection
+from meshkit_chaos.measure.server_session import ServerSession
+from meshkit_chaos.measure.source_api import FetchResult, RequestFailure, SourceWindow
+from meshkit_chaos.network.http_clients import tls_context
+from meshkit_chaos.promql import make_labels
+from meshkit_chaos.scenario.metric_sources import BasicAuth, Flavour, SecretRef, ServerAccess, TlsFiles
 from meshkit_chaos.slo import Band, Check, CheckResult, Duration, Indicator
 
 T = TypeVar("T")
@@ -40,26 +40,26 @@ def asking(handler: Handler, ask: Callable[[PrometheusApi], Awaitable[T]], flavo
     async def main() -> T:
         way = door(handler)
         async with way.client:
-            return await ask(PrometheusApi(Exchange(way, CLOCK), flavour=flavour))
+            return await ask(PrometheusApi(ServerSession(way, CLOCK), flavour=flavour))
 
     return asyncio.run(main())
 
 
 def reached(
     handler: Handler,
-    access: Access,
+    access: ServerAccess,
     *,
     variables: dict[str, str] | None = None,
     folder: Path = Path(),
     tenant: str = "",
     tls: ssl.SSLContext | None = None,
-) -> int | NoAnswer:
+) -> int | RequestFailure:
     """What ``time()`` gives over a real connection."""
 
-    async def main() -> int | NoAnswer:
-        async with serving(handler, tls=tls) as url:
+    async def main() -> int | RequestFailure:
+        async with serve_on_loopback(handler, tls=tls) as url:
             secrets = SourceSecrets(folder=folder, variables=variables or {})
-            filled = Access(
+            filled = ServerAccess(
                 url="${var.prom}",
                 headers=access.headers,
                 basic=access.basic,
@@ -67,9 +67,9 @@ def reached(
                 tls=access.tls,
                 timeout=access.timeout,
             )
-            way = open_door(filled, secrets=secrets, folder=folder, variables={"prom": url}, tenant=tenant)
+            way = open_server_client(filled, secrets=secrets, folder=folder, variables={"prom": url}, tenant=tenant)
             async with way.client:
-                return await PrometheusApi(Exchange(way, CLOCK), flavour="prometheus").now()
+                return await PrometheusApi(ServerSession(way, CLOCK), flavour="prometheus").now()
 
     return asyncio.run(main())
 
@@ -97,7 +97,7 @@ def test_each_flavour_is_told_not_to_give_half_an_answer(flavour: Flavour, sent:
 def test_a_sample_at_a_windows_border_is_given_once(closed: bool) -> None:
     """Neighbouring windows share no sample and lose none, whichever way the server treats the border."""
     fake = FakePrometheus(CLOCK, closed=closed)
-    labels = labels_of("up", {"instance": "a"})
+    labels = make_labels("up", {"instance": "a"})
     times = [WINDOW.start + number * SECOND for number in range(11)]
     for time in times:
         fake.add(labels, time, 1)
@@ -105,7 +105,7 @@ def test_a_sample_at_a_windows_border_is_given_once(closed: bool) -> None:
     found: list[int] = []
     for window in (SourceWindow(start=WINDOW.start, end=middle), SourceWindow(start=middle, end=WINDOW.end)):
         answer = asking(fake.handle, lambda api, window=window: api.raw("up", window))  # type: ignore[misc]  # bound at once
-        assert isinstance(answer, Fetched)
+        assert isinstance(answer, FetchResult)
         found += answer.series[0].times
     assert found == times[1:]
 
@@ -114,37 +114,45 @@ def test_special_values_come_as_they_are() -> None:
     """NaN and the infinities are values of the server, and stay what they are."""
     fake = FakePrometheus(CLOCK)
     for place, value in enumerate((float("inf"), float("-inf"), float("nan"), 1.5)):
-        fake.add(labels_of("m", {}), WINDOW.end - (4 - place) * SECOND, value)
+        fake.add(make_labels("m", {}), WINDOW.end - (4 - place) * SECOND, value)
     answer = asking(fake.handle, lambda api: api.raw("m", WINDOW))
-    assert isinstance(answer, Fetched)
+    assert isinstance(answer, FetchResult)
     assert [str(value) for value in answer.series[0].values] == ["inf", "-inf", "nan", "1.5"]
 
 
 @pytest.mark.parametrize(
     ("answer", "cause", "wait"),
     [
-        (Answer.of({"status": "error", "error": "slow down"}, status=429, Retry_After="7"), "slow down", Duration(7 * SECOND)),
         (
-            Answer.of({"message": "later"}, status=503, Retry_After="Thu, 01 Jan 2026 00:00:30 GMT"),
+            HttpResponse.from_json({"status": "error", "error": "slow down"}, status=429, Retry_After="7"),
+            "slow down",
+            Duration(7 * SECOND),
+        ),
+        (
+            HttpResponse.from_json({"message": "later"}, status=503, Retry_After="Thu, 01 Jan 2026 00:00:30 GMT"),
             "later",
             Duration(30 * SECOND),
         ),
-        (Answer.of({"error": "x"}, status=503, Retry_After="soon"), "status 503", None),
-        (Answer.of({"status": "error", "error": "bad query"}), "bad query", None),
-        (Answer(body=b"<html>login</html>"), "not from the Prometheus API", None),
-        (Answer(body=b'{"status":"success","data":{"resultType":"matrix","res', cut=40), "truncated", None),
-        (Answer.of({"status": "success", "data": {"resultType": "vector", "result": []}}), "a vector instead of raw", None),
-        (Answer(status=302, headers={"Location": "http://elsewhere/"}), "status 302", None),
+        (HttpResponse.from_json({"error": "x"}, status=503, Retry_After="soon"), "status 503", None),
+        (HttpResponse.from_json({"status": "error", "error": "bad query"}), "bad query", None),
+        (HttpResponse(body=b"<html>login</html>"), "not from the Prometheus API", None),
+        (HttpResponse(body=b'{"status":"success","data":{"resultType":"matrix","res', cut=40), "truncated", None),
+        (
+            HttpResponse.from_json({"status": "success", "data": {"resultType": "vector", "result": []}}),
+            "a vector instead of raw",
+            None,
+        ),
+        (HttpResponse(status=302, headers={"Location": "http://elsewhere/"}), "status 302", None),
     ],
 )
-def test_what_is_no_answer_says_why(answer: Answer, cause: str, wait: Duration | None) -> None:
+def test_what_is_no_answer_says_why(answer: HttpResponse, cause: str, wait: Duration | None) -> None:
     """Errors, pages, cuts and redirects give a cause, and how long the server wants to be left alone."""
 
-    async def handle(request: Request) -> Answer:
+    async def handle(request: Request) -> HttpResponse:
         return answer
 
     found = asking(handle, lambda api: api.raw("up", WINDOW))
-    assert isinstance(found, NoAnswer)
+    assert isinstance(found, RequestFailure)
     assert cause in found.cause
     assert found.wait == wait
 
@@ -153,20 +161,20 @@ def test_credentials_are_sent_and_never_told() -> None:
     """Bearer, basic, tenant and headers reach the server; where it repeats them, they are taken out."""
     seen: list[dict[str, str]] = []
 
-    async def repeating(request: Request) -> Answer:
+    async def repeating(request: Request) -> HttpResponse:
         seen.append(dict(request.headers))
         said = f"no: {request.headers['authorization']} {request.headers.get('x-extra', '')}"
-        return Answer.of({"status": "error", "error": said}, status=401)
+        return HttpResponse.from_json({"status": "error", "error": said}, status=401)
 
     variables = {"TOKEN": "sesame-open", "PASSWORD": "s3cret-pass", "EXTRA": "extra-value"}
-    bearer = Access(url="", bearer=SecretRef(env="TOKEN"), headers={"X-Extra": SecretRef(env="EXTRA")})
+    bearer = ServerAccess(url="", bearer=SecretRef(env="TOKEN"), headers={"X-Extra": SecretRef(env="EXTRA")})
     refused = reached(repeating, bearer, variables=variables, tenant="team-a")
-    assert isinstance(refused, NoAnswer)
+    assert isinstance(refused, RequestFailure)
     assert "status 401" in refused.cause
     assert refused.final
-    basic = Access(url="", basic=BasicAuth(user="u", password=SecretRef(env="PASSWORD")))
+    basic = ServerAccess(url="", basic=BasicAuth(user="u", password=SecretRef(env="PASSWORD")))
     again = reached(repeating, basic, variables=variables)
-    assert isinstance(again, NoAnswer)
+    assert isinstance(again, RequestFailure)
     for value in (*variables.values(), base64.b64encode(b"u:s3cret-pass").decode()):
         assert value not in refused.cause + again.cause
     assert "[secret]" in refused.cause
@@ -180,7 +188,7 @@ def test_a_secret_may_lie_in_a_file_beside_the_document(tmp_path: Path) -> None:
     """A file's last line feed is not of the secret."""
     (tmp_path / "token").write_text("from-a-file\n", encoding="utf-8")
     secrets = SourceSecrets(folder=tmp_path, variables={})
-    assert secrets.read(SecretRef(file="token"), what="the token") == "from-a-file"
+    assert secrets.read(SecretRef(file="token"), purpose="the token") == "from-a-file"
 
 
 @pytest.mark.parametrize(
@@ -196,7 +204,7 @@ def test_a_secret_that_cannot_be_used_is_an_error_before_anything(reference: Sec
     """What is missing, empty or would break a header is refused, with where it was looked for and not what was found."""
     secrets = SourceSecrets(folder=tmp_path, variables={"EMPTY": "", "LINES": "top-one\nsecret-two"})
     with pytest.raises(CannotRun) as refused:
-        secrets.read(reference, what="the token")
+        secrets.read(reference, purpose="the token")
     assert said in str(refused.value)
     assert "secret-two" not in str(refused.value)
 
@@ -204,8 +212,8 @@ def test_a_secret_that_cannot_be_used_is_an_error_before_anything(reference: Sec
 def test_an_address_from_a_variable_holds_no_credentials(tmp_path: Path) -> None:
     """User and password in an address would be recorded; they are refused and not repeated."""
     with pytest.raises(CannotRun) as refused:
-        open_door(
-            Access(url="${var.prom}"),
+        open_server_client(
+            ServerAccess(url="${var.prom}"),
             secrets=SourceSecrets(folder=tmp_path, variables={}),
             folder=tmp_path,
             variables={"prom": "http://u:hunter22@prom:9090"},
@@ -234,7 +242,7 @@ def test_certificates_decide_who_is_believed(
     """An authority of our own is believed where it is given; a server that wants to know us gets our certificate."""
     fake = FakePrometheus(CLOCK)
     tls = server_side(certificates, asks_for_client=asks_for_client)
-    found = reached(fake.handle, Access(url="", tls=files), folder=certificates, tls=tls)
+    found = reached(fake.handle, ServerAccess(url="", tls=files), folder=certificates, tls=tls)
     assert isinstance(found, int) is works, found
 
 
@@ -248,12 +256,12 @@ def test_certificates_that_are_none_are_refused(tmp_path: Path) -> None:
 def test_a_server_that_stalls_is_given_up_in_time(golden) -> None:
     """No answer within the time-out is a cause, not a wait."""
 
-    async def stalling(request: Request) -> Answer:
+    async def stalling(request: Request) -> HttpResponse:
         await asyncio.sleep(30)
-        return Answer()
+        return HttpResponse()
 
-    found = reached(stalling, Access(url="", timeout=Duration(50 * 10**6)))
-    assert isinstance(found, NoAnswer)
+    found = reached(stalling, ServerAccess(url="", timeout=Duration(50 * 10**6)))
+    assert isinstance(found, RequestFailure)
     assert found.cause == golden
 
 
@@ -265,7 +273,7 @@ def test_lag_and_interval_give_the_time_to_wait() -> None:
 def test_an_indicator_says_why_nothing_is_known(tmp_path: Path) -> None:
     """As long as the server cannot be reached, readings are unknown and name the cause; the journal is told once."""
     indicator = Indicator(name="one-leader", query="sum(leads)", band=Band.parse("== 1"))
-    described = external(access=Access(url=closed_address().removesuffix("/metrics")))
+    described = external(access=ServerAccess(url=closed_address().removesuffix("/metrics")))
     clock = SystemClock()
     sampler = Sampler(
         indicators=[indicator],
@@ -275,10 +283,10 @@ def test_an_indicator_says_why_nothing_is_known(tmp_path: Path) -> None:
         timeout=described.access.timeout,
         check=_never,
         clock=clock,
-        external=Connection(external=described, values={"a": "a:1"}, folder=tmp_path, clock=clock),
+        external=ServerConnection(external=described, label_values={"a": "a:1"}, folder=tmp_path, clock=clock),
     )
     told: list[ev.AnyEvent] = []
-    sampler.tell(told.append)
+    sampler.add_event_listener(told.append)
 
     async def main() -> None:
         task = asyncio.create_task(sampler.run())
@@ -289,7 +297,7 @@ def test_an_indicator_says_why_nothing_is_known(tmp_path: Path) -> None:
         await task
 
     asyncio.run(main())
-    assert sampler.trouble("scrape").startswith("cannot connect")
+    assert sampler.current_problem("scrape").startswith("cannot connect")
     (problem,) = told
     assert isinstance(problem, ev.ProblemNoted)
     assert "cannot connect" in problem.message
@@ -298,7 +306,7 @@ def test_an_indicator_says_why_nothing_is_known(tmp_path: Path) -> None:
 def test_members_that_look_alike_to_the_source_are_refused(tmp_path: Path, golden) -> None:
     """Of two members with one label value the second would never be missed."""
     clock = SystemClock()
-    connection = Connection(external=external(), values={"a": "same", "b": "same"}, folder=tmp_path, clock=clock)
+    connection = ServerConnection(external=external(), label_values={"a": "same", "b": "same"}, folder=tmp_path, clock=clock)
 
     async def main() -> None:
         async with connection.open([], on_round=lambda *_: None, note=lambda _: None):

@@ -22,9 +22,9 @@ from meshkit_chaos.environments.kinds.process.environment import ProcessEnvironm
 from meshkit_chaos.journal import events as ev
 from meshkit_chaos.journal.record import Record
 from meshkit_chaos.journal.samples import Samples
-from meshkit_chaos.judge.estimator import missing_rounds
-from meshkit_chaos.judge.indicators import every_of, instants_of, series_of
+from meshkit_chaos.judge.indicator_series import sampling_interval, series_of, to_readings
 from meshkit_chaos.judge.judge import judge
+from meshkit_chaos.judge.recovery_time_estimator import unsampled_time
 from meshkit_chaos.measure.sampler import Sampler
 from meshkit_chaos.plan import Plan
 from meshkit_chaos.slo import Duration
@@ -118,8 +118,8 @@ def seen(record: Record, objective: str) -> Seen:
     indicator = next(one for one in record.started.plan.scenario.indicators if one.name == finding.indicator)
     begin, end = finding.measured.recovered[0], finding.measured.window[1]
     points = tuple(point for point in series_of(record, indicator) if begin <= point.start and point.end <= end)
-    every = every_of(record, indicator)
-    missing = missing_rounds(instants_of(points, indicator.band), every=every, start=points[0].tick, end=points[-1].tick)
+    every = sampling_interval(record, indicator)
+    missing = unsampled_time(to_readings(points, indicator.band), every=every, start=points[0].tick, end=points[-1].tick)
     sighted = not missing and all(point.state != "unknown" for point in points)
     assert finding.verdict == "pass" or not sighted, finding
     return Seen(finding.measured.lo, finding.measured.hi, sighted=sighted)

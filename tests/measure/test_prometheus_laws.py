@@ -7,11 +7,11 @@ from itertools import pairwise
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from meshkit_chaos.measure.assembling import Assembler, ClockMap, Schedule
-from meshkit_chaos.measure.offset import ClockOffset, ClockReading
-from meshkit_chaos.measure.selecting import health_selector, pieces, selectors_of
-from meshkit_chaos.measure.source import RawSeries, SourceWindow
-from meshkit_chaos.promql import labels_of, parse
+from meshkit_chaos.measure.clock_offset import ClockOffset, ClockReading
+from meshkit_chaos.measure.round_assembler import ClockMap, RoundAssembler, ScrapeSchedule
+from meshkit_chaos.measure.server_selectors import build_selectors, health_selector, split_window
+from meshkit_chaos.measure.source_api import RawSeries, SourceWindow
+from meshkit_chaos.promql import make_labels, parser
 from thoroughness import examples
 
 SECOND = 10**9
@@ -35,21 +35,21 @@ def test_the_true_offset_is_never_left_out(offset: int, ppm: int, looks: list[tu
         at = asked + going
         truth = offset + at * ppm // 10**6
         reading = ClockReading(
-            asked=asked, answered=at + coming, said=(at + truth) // resolution * resolution, resolution=resolution
+            sent_at=asked, received_at=at + coming, remote_time=(at + truth) // resolution * resolution, resolution=resolution
         )
-        known = ClockOffset.first(reading) if known is None else known.refined(reading)
+        known = ClockOffset.first(reading) if known is None else known.refine(reading)
         now = at + coming
         assert not known.stepped
         assert known.lo - 1 <= offset + now * ppm // 10**6 <= known.hi + 1
-        assert known.error_of(known.middle) <= (known.hi - known.lo + 1) // 2 + 1
+        assert known.max_error(known.middle) <= (known.hi - known.lo + 1) // 2 + 1
 
 
 def test_a_clock_that_was_set_is_noticed() -> None:
     """A reading that contradicts all before it starts anew and says so."""
-    known = ClockOffset.first(ClockReading(asked=0, answered=MS, said=100 * SECOND, resolution=MS))
-    after = known.refined(ClockReading(asked=SECOND, answered=SECOND + MS, said=103 * SECOND, resolution=MS))
+    known = ClockOffset.first(ClockReading(sent_at=0, received_at=MS, remote_time=100 * SECOND, resolution=MS))
+    after = known.refine(ClockReading(sent_at=SECOND, received_at=SECOND + MS, remote_time=103 * SECOND, resolution=MS))
     assert after.stepped
-    assert after.error_of(known.middle) > 1.9 * SECOND
+    assert after.max_error(known.middle) > 1.9 * SECOND
 
 
 @settings(max_examples=examples(80), deadline=None)
@@ -65,8 +65,8 @@ def test_every_scrape_is_in_one_round_with_the_newest_of_all_others(
 ) -> None:
     """Whatever the phases, the jitter and the times of asking: no scrape is lost or doubled, and a round says how old it is."""
     members = {f"m{number}": f"m{number}" for number in range(len(phases))}
-    schedule = Schedule(every=SECOND, lag=200 * MS, member_label="instance", members=members)
-    assembler = Assembler(schedule, begin=begin)
+    schedule = ScrapeSchedule(every=SECOND, lag=200 * MS, member_label="instance", members=members)
+    assembler = RoundAssembler(schedule, begin=begin)
     times = {
         member: [number * SECOND + phase * MS + jitters[(number + phase) % len(jitters)] * MS // 2 for number in range(-5, 90)]
         for member, phase in zip(members, phases, strict=True)
@@ -77,12 +77,12 @@ def test_every_scrape_is_in_one_round_with_the_newest_of_all_others(
     mapping = ClockMap(offset=offset, error=7)
     for step in polls:
         now += step * MS
-        start = assembler.wanted_from
+        start = assembler.fetch_from
         assembler.take(
             _series(member, [time for time in all_times if start < time <= now]) for member, all_times in times.items()
         )
         newest = {member: found[-1] for member, found in given_out.items() if found}
-        for round_, samples in assembler.due(now, mapping):
+        for round_, samples in assembler.emit_due_rounds(now, mapping):
             assert not round_.failed
             assert not round_.doubt
             fresh = {member: [time for _, time, _ in timed.samples] for member, timed in samples.items() if member}
@@ -104,13 +104,13 @@ def test_every_scrape_is_in_one_round_with_the_newest_of_all_others(
 
 
 def _series(member: str, times: list[int]) -> RawSeries:
-    return RawSeries(labels_of("up", {"instance": member}), tuple(times), (1.0,) * len(times))
+    return RawSeries(make_labels("up", {"instance": member}), tuple(times), (1.0,) * len(times))
 
 
 @given(start=st.integers(0, 10**12), length=st.integers(0, 10**12), longest=st.integers(10**9, 10**12))
 def test_pieces_cover_a_window_without_gap_or_overlap(start: int, length: int, longest: int) -> None:
     """Each piece begins where the one before ended, and none is too long."""
-    found = list(pieces(SourceWindow(start=start, end=start + length), longest))
+    found = list(split_window(SourceWindow(start=start, end=start + length), longest))
     assert all(0 < piece.end - piece.start <= longest for piece in found)
     assert all(earlier.end == later.start for earlier, later in pairwise(found))
     assert (not found and length == 0) or (found[0].start, found[-1].end) == (start, start + length)
@@ -119,15 +119,15 @@ def test_pieces_cover_a_window_without_gap_or_overlap(start: int, length: int, l
 def test_selectors_are_asked_for_without_ranges_offsets_and_our_own_label() -> None:
     """What the source is asked for are its own series, each selector once."""
     queries = [
-        parse('sum(rate(a_total{job="x",member="m1"}[30s])) / sum(rate(a_total{job="x"}[1m] offset 5m))'),
-        parse('{member="m1"}'),
-        parse('b{path=~"/a\\\\.b|\\"c\\""}'),
+        parser('sum(rate(a_total{job="x",member="m1"}[30s])) / sum(rate(a_total{job="x"}[1m] offset 5m))'),
+        parser('{member="m1"}'),
+        parser('b{path=~"/a\\\\.b|\\"c\\""}'),
     ]
-    found = selectors_of(queries, label="pod", members={"p-1": "m1", "p.2": "m2"})
+    found = build_selectors(queries, label="pod", members={"p-1": "m1", "p.2": "m2"})
     assert found == (
         'a_total{job="x"}',
         '{pod=~"p\\\\-1|p\\\\.2"}',
         'b{path=~"/a\\\\.b|\\"c\\""}',
     )
     for text in (*found, health_selector("pod", {"p-1": "m1"})):
-        parse(text)
+        parser(text)

@@ -16,22 +16,22 @@ from metric_source import Witness
 
 from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.journal import events as ev
-from meshkit_chaos.journal.rows import Timed
-from meshkit_chaos.measure.connecting import Connection
-from meshkit_chaos.measure.loopback import serving
-from meshkit_chaos.promql import evaluate, parse, single
-from meshkit_chaos.scenario.metric_sources import Access, ExternalMetrics, GrafanaDetails, SecretRef
+from meshkit_chaos.journal.sample_rows import TimedSamples
+from meshkit_chaos.measure.loopback_server import serve_on_loopback
+from meshkit_chaos.measure.server_connection import ServerConnection
+from meshkit_chaos.promql import evaluator, parser, to_single_number
+from meshkit_chaos.scenario.metric_sources import ExternalMetrics, GrafanaSettings, SecretRef, ServerAccess
 from meshkit_chaos.slo import Duration
 
 pytestmark = [pytest.mark.slow, pytest.mark.lab]
 MS = 10**6
-QUERY = parse("sum(leads)")
+QUERY = parser("sum(leads)")
 FLAVOURS: dict[Kind, Any] = {"prometheus": "prometheus", "victoria-metrics": "victoriametrics"}
 TOKEN = "glsa_real-enough"
 
 
 async def watched(
-    kind: Kind, folder: Path, *, seconds: float, every: str, lag_ms: int, grafana: GrafanaDetails | None = None
+    kind: Kind, folder: Path, *, seconds: float, every: str, lag_ms: int, grafana: GrafanaSettings | None = None
 ) -> tuple[Witness, list[tuple[int, int]], FakeGrafana | None]:
     """Members 0-2, of which the first leads until a moment in the middle; also gives when it stopped and when it was served."""
     clock, witness = SystemClock(), Witness()
@@ -56,17 +56,17 @@ async def watched(
             fake = FakeGrafana(
                 upstream=forward_to(url, client), clock=clock, token=TOKEN, datasources=(Datasource(uid="p", name="P"),)
             )
-            url = await stack.enter_async_context(serving(fake.handle))
+            url = await stack.enter_async_context(serve_on_loopback(fake.handle))
         external = ExternalMetrics(
-            access=Access(url=url, bearer=SecretRef(env="TOKEN")),
+            access=ServerAccess(url=url, bearer=SecretRef(env="TOKEN")),
             every=Duration.parse(every),
             lag=Duration(lag_ms * MS),
             flavour=FLAVOURS[kind],
             grafana=grafana,
         )
-        connection = Connection(
+        connection = ServerConnection(
             external=external,
-            values={f"m{number}": target for number, target in enumerate(targets)},
+            label_values={f"m{number}": target for number, target in enumerate(targets)},
             folder=folder,
             clock=clock,
             secrets_from={"TOKEN": TOKEN},
@@ -91,13 +91,15 @@ def check(witness: Witness, served: list[tuple[int, int]], *, least: int) -> Non
         error = round_.end - round_.tick
         for number in range(3):
             for up in [
-                time for labels, time, _ in samples.get(f"m{number}", Timed((), 0)).samples if ("__name__", "up") in labels
+                time
+                for labels, time, _ in samples.get(f"m{number}", TimedSamples((), 0)).samples
+                if ("__name__", "up") in labels
             ]:
                 near = min((at for who, at in served if who == number), key=lambda at: abs(at - up))
                 assert -error <= near - up <= error + 50 * MS, "a member was asked when its sample says so"
                 asked[number] += 1
     assert min(asked[number] for number in range(3)) >= least, witness.problems()
-    values = [single(evaluate(QUERY, witness.recorder, round_.tick), text=QUERY.text) for round_ in witness.rounds]
+    values = [to_single_number(evaluator(QUERY, witness.recorder, round_.tick), text=QUERY.text) for round_ in witness.rounds]
     assert values[0] == 1, values
     assert values[-1] == 0, values
     assert {"m2": "its scrape failed (up is not 1)"} in [round_.failed for round_ in witness.rounds[-3:]]
@@ -129,7 +131,7 @@ def test_grafana_in_front_of_a_real_prometheus(via: str, tmp_path: Path) -> None
     """Through the fake Grafana the real server's samples are the same, and every request is as documented."""
     if not is_installed("prometheus"):
         pytest.skip(f"prometheus is not installed: {HOW_TO_INSTALL}")
-    details = GrafanaDetails(name="P", via=via)  # type: ignore[arg-type]  # the two ways there are
+    details = GrafanaSettings(name="P", via=via)  # type: ignore[arg-type]  # the two ways there are
     witness, served, fake = asyncio.run(watched("prometheus", tmp_path, seconds=6, every="250ms", lag_ms=150, grafana=details))
     check(witness, served, least=8)
     assert fake is not None

@@ -21,9 +21,9 @@ from fake_grafana import forward_to
 from known_mesh import MEMBERS, KnownMesh, known_mesh
 from metric_servers import HOW_TO_INSTALL, is_installed, scraping, until_ready
 
-from meshkit_chaos.journal.reading import read_record
 from meshkit_chaos.journal.record import phase_spans
-from meshkit_chaos.measure.loopback import Answer, Handler, Request, serving
+from meshkit_chaos.journal.record_reader import read_record
+from meshkit_chaos.measure.loopback_server import Handler, HttpResponse, Request, serve_on_loopback
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(300)]
 SECOND = 10**9
@@ -122,16 +122,16 @@ def jobs(meshes: dict[str, KnownMesh], hosts: str) -> list[dict[str, object]]:
 def slowly(handler: Handler) -> Handler:
     """A server that has much to do."""
 
-    async def handle(request: Request) -> Answer:
+    async def handle(request: Request) -> HttpResponse:
         await asyncio.sleep(SLOWNESS)
         return await handler(request)
 
     return handle
 
 
-async def broken(request: Request) -> Answer:
+async def broken(request: Request) -> HttpResponse:
     del request
-    return Answer(status=500)
+    return HttpResponse(status=500)
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -180,7 +180,7 @@ async def everybody(folder: Path) -> AsyncIterator[None]:
             name: await stack.enter_async_context(known_mesh(folder / name, leaderless=story.leaderless, hidden=story.hidden))
             for name, story in STORIES.items()
         }
-        hosts = (await stack.enter_async_context(serving(broken))).removeprefix("http://")
+        hosts = (await stack.enter_async_context(serve_on_loopback(broken))).removeprefix("http://")
         rule = {"record": "job:known_leads:sum", "expr": "sum by (job) (known_leads)"}
         rules = folder / "rules.yml"
         rules.write_text(json.dumps({"groups": [{"name": "leaders", "interval": "2s", "rules": [rule]}]}), encoding="ascii")
@@ -188,7 +188,7 @@ async def everybody(folder: Path) -> AsyncIterator[None]:
         url = stack.enter_context(scraping("prometheus", folder, [], every="1s", **more))
         await until_ready("prometheus", url)
         client = await stack.enter_async_context(httpx2.AsyncClient(trust_env=False))
-        slow = await stack.enter_async_context(serving(slowly(forward_to(url, client))))
+        slow = await stack.enter_async_context(serve_on_loopback(slowly(forward_to(url, client))))
         for name, mesh in meshes.items():
             story = STORIES[name]
             keys = f"\n    url: {slow if name == 'late' else url}\n    every: {story.every}s\n    lag: 1s\n    {story.member}"

@@ -11,12 +11,12 @@ from metric_source import MS, SECOND, ScrapedMesh, external, watch
 from virtual_time import VirtualLoop
 
 from meshkit_chaos.journal import events as ev
-from meshkit_chaos.measure.loopback import Answer, Request
-from meshkit_chaos.promql import NoData, evaluate, labels_of, parse, single
+from meshkit_chaos.measure.loopback_server import HttpResponse, Request
+from meshkit_chaos.promql import NoData, evaluator, make_labels, parser, to_single_number
 from meshkit_chaos.slo import Duration
 
 PHASES = {"a": 100, "b": 350, "c": 600}
-QUERY = parse("sum(leads)")
+QUERY = parser("sum(leads)")
 
 
 @pytest.fixture
@@ -44,7 +44,7 @@ def test_each_scrape_makes_a_round_at_its_true_time(loop: VirtualLoop) -> None:
             assert abs(time % SECOND - PHASES[member] * MS) < 3 * MS
         assert round_.start <= min(time for _, time in up) <= round_.tick <= round_.end
         assert round_.tick - round_.start < 1.01 * SECOND
-        assert single(evaluate(QUERY, seen.recorder, round_.tick), text=QUERY.text) == 1
+        assert to_single_number(evaluator(QUERY, seen.recorder, round_.tick), text=QUERY.text) == 1
 
 
 @pytest.mark.parametrize("ahead_s", [-90, -0.3, 0, 0.3, 3600])
@@ -69,7 +69,7 @@ def test_a_failed_scrape_is_a_failed_member_and_staleness(loop: VirtualLoop) -> 
     assert {tuple(round_.failed.items()) for round_ in failed} == {(("a", "its scrape failed (up is not 1)"),)}
     assert failed[-1].tick - failed[0].tick == pytest.approx(2.5 * SECOND, abs=10 * MS), "until it is scraped again"
     for round_ in failed:
-        assert single(evaluate(QUERY, seen.recorder, round_.tick), text=QUERY.text) == 0
+        assert to_single_number(evaluator(QUERY, seen.recorder, round_.tick), text=QUERY.text) == 0
     assert seen.rounds[-1].failed == {}
 
 
@@ -97,8 +97,8 @@ def test_other_meshes_on_the_same_server_are_left_out(loop: VirtualLoop) -> None
     mesh = ScrapedMesh(loop, phases={**PHASES, "elsewhere": 800})
     seen = watch(loop, mesh, seconds=6, members=tuple(PHASES), query="count(leads)")
     assert seen.rounds
-    query = parse("count(leads)")
-    assert {single(evaluate(query, seen.recorder, round_.tick), text="") for round_ in seen.rounds} == {3.0}
+    query = parser("count(leads)")
+    assert {to_single_number(evaluator(query, seen.recorder, round_.tick), text="") for round_ in seen.rounds} == {3.0}
     assert not seen.problems(), "others on a shared server are no problem"
 
 
@@ -108,11 +108,13 @@ def test_what_no_member_exports_is_read_from_whoever_does(loop: VirtualLoop) -> 
 
     async def rule() -> None:
         for number in range(6):
-            mesh.server.add(labels_of("job:leads:sum", {"job": "mesh"}), mesh.server.now(), 1.0 + number)
+            mesh.server.add(make_labels("job:leads:sum", {"job": "mesh"}), mesh.server.now(), 1.0 + number)
             await asyncio.sleep(1)
 
     seen = watch(loop, mesh, seconds=12, query="job:leads:sum", meanwhile=rule)
-    values = [single(evaluate(parse("job:leads:sum"), seen.recorder, round_.tick), text="") for round_ in seen.rounds]
+    values = [
+        to_single_number(evaluator(parser("job:leads:sum"), seen.recorder, round_.tick), text="") for round_ in seen.rounds
+    ]
     assert isinstance(values[1], float)
     assert isinstance(values[-1], NoData)
 
@@ -166,7 +168,9 @@ def test_what_an_unreachable_server_kept_is_fetched_later(loop: VirtualLoop, gol
 
     async def later() -> None:
         await asyncio.sleep(4)
-        mesh.server.refuse = [Answer.of({"status": "error", "error": "too many requests"}, status=429, Retry_After="3")]
+        mesh.server.refuse = [
+            HttpResponse.from_json({"status": "error", "error": "too many requests"}, status=429, Retry_After="3")
+        ]
 
     seen = watch(loop, mesh, seconds=12, meanwhile=later)
     ticks = [round_.tick for round_ in seen.rounds]
@@ -181,11 +185,11 @@ def test_a_server_that_wants_to_be_left_alone_is_not_even_asked_at_the_end(loop:
     mesh = ScrapedMesh(loop, phases=PHASES)
     asked: list[int] = []
 
-    async def handle(request: Request) -> Answer:
+    async def handle(request: Request) -> HttpResponse:
         asked.append(loop.monotonic_ns())
         if loop.monotonic_ns() < 3 * SECOND:
             return await mesh.server.handle(request)
-        return Answer.of({"status": "error", "error": "quota"}, status=429, Retry_After="60")
+        return HttpResponse.from_json({"status": "error", "error": "quota"}, status=429, Retry_After="60")
 
     watch(loop, mesh, seconds=8, handler=handle)
     assert len({at for at in asked if at >= 3 * SECOND}) == 1
@@ -196,9 +200,9 @@ def test_a_version_that_may_not_be_asked_for_is_not_told(loop: VirtualLoop, stat
     """A gateway that serves queries only is good enough; without credentials nothing is."""
     mesh = ScrapedMesh(loop, phases=PHASES)
 
-    async def handle(request: Request) -> Answer:
+    async def handle(request: Request) -> HttpResponse:
         if "buildinfo" in request.path:
-            return Answer.of({"error": "no"}, status=status)
+            return HttpResponse.from_json({"error": "no"}, status=status)
         return await mesh.server.handle(request)
 
     seen = watch(loop, mesh, seconds=6, handler=handle)
@@ -224,7 +228,7 @@ def test_a_metric_that_is_not_there_is_told_with_near_names(loop: VirtualLoop) -
     mesh = ScrapedMesh(loop, phases=PHASES)
     seen = watch(loop, mesh, seconds=6, query="sum(leds)")
     assert [(missing.metric, missing.near) for missing in seen.noted(ev.MetricMissing)] == [("leds", ("leads",))]
-    value = single(evaluate(parse("sum(leds)"), seen.recorder, seen.rounds[-1].tick), text="sum(leds)")
+    value = to_single_number(evaluator(parser("sum(leds)"), seen.recorder, seen.rounds[-1].tick), text="sum(leds)")
     assert isinstance(value, NoData)
 
 
@@ -278,8 +282,8 @@ def test_a_server_that_never_answers_gives_nothing_but_a_reason(loop: VirtualLoo
     """No answer, no round: and why is on record."""
     mesh = ScrapedMesh(loop, phases=PHASES)
 
-    async def refusing(request: Request) -> Answer:
-        return Answer.of({"status": "error", "error": "nobody home"}, status=503)
+    async def refusing(request: Request) -> HttpResponse:
+        return HttpResponse.from_json({"status": "error", "error": "nobody home"}, status=503)
 
     seen = watch(loop, mesh, seconds=5, handler=refusing)
     assert seen.rounds == []

@@ -11,22 +11,22 @@ from virtual_time import VirtualLoop, run_virtually
 
 from meshkit_chaos.environments.secrets import Secrets
 from meshkit_chaos.errors import CannotRun, JournalDamaged
-from meshkit_chaos.indicators import Facts
+from meshkit_chaos.indicators import JournalFacts
 from meshkit_chaos.journal import events as ev
-from meshkit_chaos.journal.blocks import Block, decode_block, encode_block
-from meshkit_chaos.journal.recorder import Recorder
-from meshkit_chaos.journal.rows import Timed
+from meshkit_chaos.journal.sample_blocks import Block, decode_block, encode_block
+from meshkit_chaos.journal.sample_recorder import Recorder
+from meshkit_chaos.journal.sample_rows import TimedSamples
 from meshkit_chaos.journal.samples import Round
+from meshkit_chaos.json_codec import decode, encode
 from meshkit_chaos.plan import Capabilities, Plan, UntilNode, make_plan
-from meshkit_chaos.promql import labels_of
+from meshkit_chaos.promql import make_labels
 from meshkit_chaos.promql.series import is_stale
-from meshkit_chaos.run import commands as do
-from meshkit_chaos.run.live_indicators import Sight
-from meshkit_chaos.run.machine import State, step
+from meshkit_chaos.run import state_machine_messages as do
+from meshkit_chaos.run.live_indicators import LiveIndicators
+from meshkit_chaos.run.state_machine import State, step
 from meshkit_chaos.scenario.environment import EnvironmentDescription
 from meshkit_chaos.scenario.load import load_environment, load_scenarios
 from meshkit_chaos.slo import Band, Duration, Indicator, Probe, TcpCheck
-from meshkit_chaos.slo.codec import decode, encode
 
 S = 10**9
 DEMO = files("meshkit_chaos") / "demo"
@@ -85,14 +85,14 @@ def test_the_record_of_a_plan_holds_where_secrets_are_and_not_what_they_are(monk
     written = encode(planned(described()))
     assert b"METRICS_TEST_TOKEN" in written
     assert b"sesame" not in written
-    assert "sesame" not in Secrets.of(described()).redactor.text("it said sesame-open-now")
+    assert "sesame" not in Secrets.from_description(described()).redactor.text("it said sesame-open-now")
 
 
 def test_a_missing_token_is_refused_before_anything_starts(monkeypatch: pytest.MonkeyPatch, golden) -> None:
     """A run that could not ask its metric source is not begun."""
     monkeypatch.delenv("METRICS_TEST_TOKEN", raising=False)
     with pytest.raises(CannotRun) as raised:
-        Secrets.of(described()).refuse_missing()
+        Secrets.from_description(described()).require_all()
     assert str(raised.value) == golden
 
 
@@ -110,7 +110,7 @@ def timers(commands: tuple[do.Command, ...]) -> dict[str, int]:
 def test_the_baseline_lasts_until_its_rounds_are_known() -> None:
     """Two rounds at least, and then the time until they can be seen."""
     state = State(plan=planned(described()), deploys=True, stage="checking")
-    _, commands = step(state, do.PrerequisitesSettled(held=True), 100 * S)
+    _, commands = step(state, do.PrerequisitesResult(held=True), 100 * S)
     assert timers(commands)["baseline"] == (100 + 4 + 7) * S
 
 
@@ -143,28 +143,31 @@ def test_sight_gives_a_scraped_indicator_more_time() -> None:
     loop = VirtualLoop()
 
     async def waited() -> dict[str, int]:
-        sight = Sight(scenario, Recorder(), Facts(), tripped=lambda *_: None, lag=plan.sample_lag)
+        sight = LiveIndicators(scenario, Recorder(), JournalFacts(), on_trip=lambda *_: None, lag=plan.sample_lag)
         took = {}
         for name in ("one-leader", "writes"):
             before = loop.monotonic_ns()
-            assert not (await sight.until_good(name, after=0, within=Duration(S)))[0]
+            assert not (await sight.wait_until_good(name, after=0, within=Duration(S)))[0]
             took[name] = round((loop.monotonic_ns() - before) / S)
         return took
 
     assert run_virtually(loop, waited()) == {"one-leader": 8, "writes": 1}
 
 
-UP = labels_of("up", {"member": "a"})
-LEADS = labels_of("leads", {"member": "a"})
+UP = make_labels("up", {"member": "a"})
+LEADS = make_labels("leads", {"member": "a"})
 
 
 def test_samples_keep_their_own_instants_and_end_when_they_were_seen_to_end() -> None:
     """A series that is gone is marked at the instant of its member's last scrape, not at the round's end."""
     recorder = Recorder()
     recorder.add_timed(
-        Round(source="scrape", tick=30, start=5, end=35), {"a": Timed.of([(UP, 10, 1.0), (LEADS, 10, 1.0)], at=10)}
+        Round(source="scrape", tick=30, start=5, end=35),
+        {"a": TimedSamples.from_samples([(UP, 10, 1.0), (LEADS, 10, 1.0)], at=10)},
     )
-    recorder.add_timed(Round(source="scrape", tick=60, start=35, end=65), {"a": Timed.of([(UP, 40, 0.0)], at=40)})
+    recorder.add_timed(
+        Round(source="scrape", tick=60, start=35, end=65), {"a": TimedSamples.from_samples([(UP, 40, 0.0)], at=40)}
+    )
     (leads,) = recorder.named("leads")
     assert list(leads.times) == [10, 40]
     assert is_stale(leads.values[-1])
@@ -191,16 +194,18 @@ def test_what_a_slow_server_tells_later_was_in_time(state: Literal["good", "bad"
     """Several rounds come at once, after the time that a step waits: each counts that was within it."""
     loop = VirtualLoop()
     plan, recorder = planned(described()), Recorder()
-    sight = Sight(
-        plan.scenario, recorder, Facts(), tripped=lambda *_: None, lag=plan.sample_lag, patience=Duration(15 * S)
+    sight = LiveIndicators(
+        plan.scenario, recorder, JournalFacts(), on_trip=lambda *_: None, lag=plan.sample_lag, patience=Duration(15 * S)
     )  # fmt: skip
-    leading = labels_of("etcd_server_is_leader", {"member": "etcd-1"})
+    leading = make_labels("etcd_server_is_leader", {"member": "etcd-1"})
 
     def answer() -> None:
         for number, value in enumerate((*leads, 1, 1, 1)):
             at = (number + 1) * S
             round_ = Round(source="scrape", tick=at, start=at, end=at)
-            recorder.add_timed(round_, {"etcd-1": Timed.of([(UP, at, 1.0), (leading, at, float(value))], at=at)})
+            recorder.add_timed(
+                round_, {"etcd-1": TimedSamples.from_samples([(UP, at, 1.0), (leading, at, float(value))], at=at)}
+            )
             sight.on_round(round_)
 
     async def wait() -> bool:

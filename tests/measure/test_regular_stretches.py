@@ -7,12 +7,12 @@ from collections import defaultdict
 
 import pytest
 
-from meshkit_chaos.journal.recorder import Recorder
-from meshkit_chaos.journal.rows import Table
-from meshkit_chaos.measure import assembling
-from meshkit_chaos.measure.assembling import Assembler, ClockMap, Schedule
-from meshkit_chaos.measure.source import RawSeries
-from meshkit_chaos.promql.series import labels_of
+from meshkit_chaos.journal.sample_recorder import Recorder
+from meshkit_chaos.journal.sample_rows import Table
+from meshkit_chaos.measure import round_assembler
+from meshkit_chaos.measure.round_assembler import ClockMap, RoundAssembler, ScrapeSchedule
+from meshkit_chaos.measure.source_api import RawSeries
+from meshkit_chaos.promql.series import make_labels
 from thoroughness import examples
 
 MS = 10**6
@@ -30,17 +30,17 @@ def scraped(chance: random.Random, members: list[str]) -> dict:
         while at < BEGIN + SECONDS * S:
             mishap = chance.choice(MISHAPS) if chance.random() < 0.01 else ""
             own = {"instance": member, "job": "mesh"}
-            series[labels_of("up", own)][at] = float(mishap != "down")
+            series[make_labels("up", own)][at] = float(mishap != "down")
             if timed:
-                series[labels_of("scrape_duration_seconds", own)][at] = 9.0 if mishap == "took" else chance.random() / 2
+                series[make_labels("scrape_duration_seconds", own)][at] = 9.0 if mishap == "took" else chance.random() / 2
             if mishap != "fewer":
-                series[labels_of("load", own)][at - 30 * MS * (mishap == "stamped")] = chance.random()
+                series[make_labels("load", own)][at - 30 * MS * (mishap == "stamped")] = chance.random()
             if mishap == "more":
-                series[labels_of("errors", own)][at + chance.choice((0, 20 * MS))] = 1.0
+                series[make_labels("errors", own)][at + chance.choice((0, 20 * MS))] = 1.0
             if mishap == "rule":
-                series[labels_of("job:load", own | {"since": str(at)})].update({at: 1.0, at + 3 * S: 2.0})
+                series[make_labels("job:load", own | {"since": str(at)})].update({at: 1.0, at + 3 * S: 2.0})
             if mishap == "other port":
-                series[labels_of("up", own | {"port": "2"})][at - 5 * MS] = 1.0
+                series[make_labels("up", own | {"port": "2"})][at - 5 * MS] = 1.0
             unusual = {"late": chance.randint(1300, 1600), "gap": 4000, "twice": chance.randint(40, 140)}
             at += unusual.get(mishap, chance.choice((950, 1000, 1000, 1050))) * MS
     return series
@@ -51,13 +51,17 @@ def recorded(seed: int) -> tuple[tuple, int]:
     chance = random.Random(seed)
     members = ["a", "b", "c", "d"][: chance.randint(1, 4)]
     series = scraped(chance, members)
-    assembler = Assembler(Schedule(every=S, lag=0, member_label="instance", members={one: one for one in members}), begin=BEGIN)
+    assembler = RoundAssembler(
+        ScrapeSchedule(every=S, lag=0, member_label="instance", members={one: one for one in members}), begin=BEGIN
+    )
     recorder, tables, seen = Recorder(), 0, BEGIN
     while seen < BEGIN + SECONDS * S:
-        since, seen = assembler.wanted_from, seen + chance.randint(500, 40_000) * MS
+        since, seen = assembler.fetch_from, seen + chance.randint(500, 40_000) * MS
         fetched = {labels: {at: value for at, value in one.items() if since < at <= seen} for labels, one in series.items()}
         assembler.take(RawSeries(labels, tuple(one), tuple(one.values())) for labels, one in fetched.items())
-        for round_, samples in assembler.due(seen, ClockMap(offset=7 * S, error=MS), chance.choice(("", "partial"))):
+        for round_, samples in assembler.emit_due_rounds(
+            seen, ClockMap(offset=7 * S, error=MS), chance.choice(("", "partial"))
+        ):
             recorder.add_timed(round_, samples)
             tables += sum(isinstance(one.rows, Table) for one in samples.values())
     return (recorder.rounds_of("scrape"), {one.labels: (one.times, one.values.tobytes()) for one in recorder.named("")}), tables
@@ -66,10 +70,10 @@ def recorded(seed: int) -> tuple[tuple, int]:
 def test_both_ways_give_the_same_record(monkeypatch: pytest.MonkeyPatch) -> None:
     """Bit for bit, whatever happens before, between and behind regular stretches."""
     seeds = range(examples(300))
-    monkeypatch.setattr(assembling, "_STRETCH", 100)
+    monkeypatch.setattr(round_assembler, "_SLOTS_PER_BATCH", 100)
     at_once = [recorded(seed) for seed in seeds]
-    monkeypatch.setattr(assembling, "_STRETCH", 10**9)
-    monkeypatch.setattr(assembling, "FEWEST", 10**9)
+    monkeypatch.setattr(round_assembler, "_SLOTS_PER_BATCH", 10**9)
+    monkeypatch.setattr(round_assembler, "MIN_REGULAR_SCRAPES", 10**9)
     for seed, (record, _) in zip(seeds, at_once, strict=True):
         assert recorded(seed) == (record, 0), seed
     assert sum(tables for _, tables in at_once) > 3 * len(seeds)

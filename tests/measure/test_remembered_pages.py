@@ -6,8 +6,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from meshkit_chaos.measure.exposition import Wanted, parse
-from meshkit_chaos.measure.stable_blocks import StableBlocks
+from meshkit_chaos.measure.exposition_parser import MetricFilter, parse_page
+from meshkit_chaos.measure.page_block_cache import StableBlocks
 
 NAMES = frozenset({"wanted"})
 LINES = [f'other{{n="{number}"}} {number}' if number % 10 else f'wanted{{n="{number}"}} 1' for number in range(40)]
@@ -38,21 +38,23 @@ def test_a_page_reads_the_same_after_any_other_pages(
     openmetrics: bool, pages: list[tuple[list[tuple[int, int, str]], int]]
 ) -> None:
     """Changed, inserted, removed and truncated lines give the samples and problems that a new parser finds."""
-    remembering = Wanted(NAMES)
+    remembering = MetricFilter(NAMES)
     for edits, cut in [([], 0)] * 3 + pages:
         lines = [*LINES, "# EOF"]
         for place, removed, line in edits:
             lines[place : place + removed] = [line]
         page = "\n".join([*lines, ""]).encode(errors="surrogateescape")[: -cut or None]
-        assert parse(page, remembering, openmetrics=openmetrics) == parse(page, Wanted(NAMES), openmetrics=openmetrics)
+        assert parse_page(page, remembering, openmetrics=openmetrics) == parse_page(
+            page, MetricFilter(NAMES), openmetrics=openmetrics
+        )
 
 
 def test_only_unchanged_blocks_are_cut() -> None:
     """A block with one changed value stays whole, and the blocks behind it are still found."""
     page = ("\n".join(LINES) + "\n").encode()
     blocks = StableBlocks()
-    blocks.learn(page, lambda line: line.startswith("other"))
-    assert blocks.without_blocks(page).decode().splitlines() == LINES[::10]
-    changed = blocks.without_blocks(page.replace(b"} 15", b"} 151")).decode().splitlines()
+    blocks.rebuild(page, lambda line: line.startswith("other"))
+    assert blocks.strip_blocks(page).decode().splitlines() == LINES[::10]
+    changed = blocks.strip_blocks(page.replace(b"} 15", b"} 151")).decode().splitlines()
     assert len(changed) == 4 + 9
     assert 'other{n="15"} 151' in changed

@@ -12,13 +12,13 @@ from misbehaving_targets import Behaviour, answer, serving, silent
 from virtual_time import VirtualLoop, run_virtually
 
 from meshkit_chaos.clock import Clock, SystemClock
-from meshkit_chaos.indicators import Facts, Follower, IndicatorPoint
+from meshkit_chaos.indicators import IndicatorPoint, IndicatorTracker, JournalFacts
 from meshkit_chaos.journal import events as ev
-from meshkit_chaos.journal.blocks import decode_block, encode_block, join_blocks
+from meshkit_chaos.journal.sample_blocks import decode_block, encode_block, join_blocks
 from meshkit_chaos.journal.samples import Round
-from meshkit_chaos.measure import Sampler, probes_of, wanted_by
-from meshkit_chaos.measure import parse as read_page
-from meshkit_chaos.promql import evaluate, is_stale, parse
+from meshkit_chaos.measure import Sampler, build_metric_filter, unique_probes
+from meshkit_chaos.measure import parse_page as read_page
+from meshkit_chaos.promql import evaluator, is_stale, parser
 from meshkit_chaos.slo import Band, Check, CheckResult, Duration, Indicator, IndicatorKind, Probe, TcpCheck
 
 T = TypeVar("T")
@@ -51,10 +51,10 @@ def leader(value: int) -> Behaviour:
 
 def points_of(sampler: Sampler, indicator: Indicator, held: tuple[str, ...] = ()) -> list[IndicatorPoint]:
     """What was seen in every round, of which a fault held some members throughout."""
-    follower = Follower(indicator, {probe.name: probe for probe in probes_of([indicator])})
+    follower = IndicatorTracker(indicator, {probe.name: probe for probe in unique_probes([indicator])})
     rounds = sampler.recorder.rounds_of(follower.source)
     intent = ev.FaultIntended(node="it", fault="pause", members=held, calls=(), undo=(), deadline=0)
-    facts = Facts([ev.Entry(seq=0, t=0, event=intent)])
+    facts = JournalFacts([ev.Entry(seq=0, t=0, event=intent)])
     points = (follower.at(sampler.recorder, one, facts) for one in rounds)
     return [point for point in points if point is not None]
 
@@ -80,7 +80,7 @@ async def after_rounds(
             if len(seen) >= count:
                 sampler.stop()
 
-        sampler.follow(on_round)
+        sampler.subscribe_to_rounds(on_round)
         await sampler.run()
     return points_of(sampler, indicator, held)[-1], sampler
 
@@ -136,7 +136,7 @@ def test_what_is_recorded_reads_the_same_later() -> None:
     assert block is not None
     samples = join_blocks([decode_block(encode_block(block))])
     assert set(samples.series) == {"leader", "up"}
-    assert evaluate(parse(LEADERS), samples, reading.tick) == evaluate(parse(LEADERS), sampler.recorder, reading.tick)
+    assert evaluator(parser(LEADERS), samples, reading.tick) == evaluator(parser(LEADERS), sampler.recorder, reading.tick)
 
 
 def probing(loop: Clock, *, check: Any = fine, **options: Any) -> tuple[Sampler, Indicator]:
@@ -232,7 +232,7 @@ def test_an_error_of_a_follower_is_not_swallowed() -> None:
 
     loop = VirtualLoop()
     sampler, _ = probing(loop)
-    sampler.follow(wrong)
+    sampler.subscribe_to_rounds(wrong)
     with pytest.raises(ExceptionGroup) as raised:
         run_virtually(loop, sampler.run())
     assert raised.group_contains(LookupError, match="ours")
@@ -240,10 +240,10 @@ def test_an_error_of_a_follower_is_not_swallowed() -> None:
 
 def test_queries_say_what_is_wanted() -> None:
     """The names that queries read are kept; a selector without a name keeps everything."""
-    some = wanted_by([parse("sum(a) + rate(b[1m])"), parse("c")])
+    some = build_metric_filter([parser("sum(a) + rate(b[1m])"), parser("c")])
     page = b"a 1\nb 2\nc 3\nd 4\n"
     assert [value for _, value in read_page(page, some).samples] == [1, 2, 3]
-    assert len(read_page(page, wanted_by([parse('sum({job="a"})')])).samples) == 4
+    assert len(read_page(page, build_metric_filter([parser('sum({job="a"})')])).samples) == 4
 
 
 @pytest.mark.parametrize(
@@ -252,16 +252,16 @@ def test_queries_say_what_is_wanted() -> None:
 )
 def test_names_in_quotes_are_asked_for_where_a_query_has_them(query: str, asked: bool) -> None:
     """Exporters write names of Prometheus 3 with their dots only for who asks; other queries know them without."""
-    assert wanted_by([parse(query)]).any_names is asked
+    assert build_metric_filter([parser(query)]).any_names is asked
 
 
 def test_probes_have_names_of_their_own(golden) -> None:
     """Two different probes of one name, or one called like the scrapes, are refused."""
     same = [an_indicator(probe=a_probe()), an_indicator(probe=a_probe())]
-    assert probes_of(same) == (a_probe(),)
+    assert unique_probes(same) == (a_probe(),)
     with pytest.raises(ValueError) as raised:
-        probes_of([*same, an_indicator(probe=a_probe(every="1s"))])
+        unique_probes([*same, an_indicator(probe=a_probe(every="1s"))])
     assert str(raised.value) == golden
     with pytest.raises(ValueError) as raised:
-        probes_of([an_indicator(probe=a_probe("scrape"))])
+        unique_probes([an_indicator(probe=a_probe("scrape"))])
     assert str(raised.value) == golden

@@ -15,13 +15,13 @@ from misbehaving_targets import Behaviour, Endless, answer, closed_address, half
 from msgspec import structs
 
 from meshkit_chaos.clock import SystemClock
-from meshkit_chaos.journal.recorder import MemberSamples
+from meshkit_chaos.journal.sample_recorder import MemberSamples
 from meshkit_chaos.journal.samples import Round
-from meshkit_chaos.measure.exposition import Wanted
-from meshkit_chaos.measure.fetch import NoPage, Page, fetch, scrape_client
-from meshkit_chaos.measure.scrape import Scraper
-from meshkit_chaos.measure.target_labels import labelled, up_labels, with_target
-from meshkit_chaos.promql.series import labels_of
+from meshkit_chaos.measure.exposition_parser import MetricFilter
+from meshkit_chaos.measure.page_fetcher import MetricsPage, ScrapeFailure, create_scrape_client, fetch_page
+from meshkit_chaos.measure.scraper import Scraper
+from meshkit_chaos.measure.target_labels import add_target_labels, label_scraped_samples, up_labels
+from meshkit_chaos.promql.series import make_labels
 from meshkit_chaos.slo import Duration
 
 T = TypeVar("T")
@@ -34,42 +34,42 @@ def run(work: Coroutine[Any, Any, T]) -> T:
     return asyncio.run(asyncio.wait_for(work, 30))
 
 
-async def fetched(behave: Behaviour, *, within: Duration = GENEROUS, largest: int = 10**6) -> Page | NoPage:
-    async with serving(behave) as url, scrape_client(1) as client:
-        return untimed(await fetch(client, url, within=within, largest=largest))
+async def fetched(behave: Behaviour, *, within: Duration = GENEROUS, largest: int = 10**6) -> MetricsPage | ScrapeFailure:
+    async with serving(behave) as url, create_scrape_client(1) as client:
+        return untimed(await fetch_page(client, url, within=within, max_bytes=largest))
 
 
-def untimed(page: Page | NoPage) -> Page | NoPage:
-    return structs.replace(page, delay=0, took=0) if isinstance(page, Page) else page
+def untimed(page: MetricsPage | ScrapeFailure) -> MetricsPage | ScrapeFailure:
+    return structs.replace(page, delay=0, took=0) if isinstance(page, MetricsPage) else page
 
 
 def cause(behave: Behaviour, *, within: Duration = GENEROUS, largest: int = 10**6) -> str:
     page = run(fetched(behave, within=within, largest=largest))
-    assert isinstance(page, NoPage)
+    assert isinstance(page, ScrapeFailure)
     return page.cause
 
 
 def test_a_good_page_comes_whole() -> None:
     """The bytes of the body, and whether the target calls them OpenMetrics."""
-    assert run(fetched(answer(b"m 1\n"))) == Page(b"m 1\n")
+    assert run(fetched(answer(b"m 1\n"))) == MetricsPage(b"m 1\n")
     openmetrics = answer(b"m 1\n# EOF\n", headers="Content-Type: application/openmetrics-text; version=1.0.0\r\n")
-    assert run(fetched(openmetrics)) == Page(b"m 1\n# EOF\n", openmetrics=True)
+    assert run(fetched(openmetrics)) == MetricsPage(b"m 1\n# EOF\n", openmetrics=True)
 
 
 def test_a_page_may_be_compressed_or_elsewhere() -> None:
     """Prometheus unpacks gzip and follows redirects, so a page that it can have is there for us too."""
-    assert run(fetched(answer(gzip.compress(b"m 1\n"), headers="Content-Encoding: gzip\r\n"))) == Page(b"m 1\n")
+    assert run(fetched(answer(gzip.compress(b"m 1\n"), headers="Content-Encoding: gzip\r\n"))) == MetricsPage(b"m 1\n")
 
-    async def moved() -> Page | NoPage:
+    async def moved() -> MetricsPage | ScrapeFailure:
         async with serving(answer(b"m 1\n")) as there:
             return await fetched(answer(b"", status="308 Permanent Redirect", headers=f"Location: {there}\r\n"))
 
-    assert untimed(run(moved())) == Page(b"m 1\n")
+    assert untimed(run(moved())) == MetricsPage(b"m 1\n")
 
 
 def test_a_page_that_ends_with_its_connection_may_be_cut_short() -> None:
     """Nobody said how long it is, so its last line feed must tell."""
-    assert run(fetched(raw(b"HTTP/1.0 200 OK\r\n\r\nm 12"))) == Page(b"m 12", whole=False)
+    assert run(fetched(raw(b"HTTP/1.0 200 OK\r\n\r\nm 12"))) == MetricsPage(b"m 12", whole=False)
 
 
 @pytest.mark.parametrize("behave", [silent, half])
@@ -104,12 +104,12 @@ def test_a_broken_answer_has_its_cause(behave: Behaviour, said: str) -> None:
 def test_an_address_where_nobody_listens() -> None:
     """A refused connection is told as such, at once."""
 
-    async def work() -> Page | NoPage:
-        async with scrape_client(1) as client:
-            return await fetch(client, closed_address(), within=GENEROUS, largest=100)
+    async def work() -> MetricsPage | ScrapeFailure:
+        async with create_scrape_client(1) as client:
+            return await fetch_page(client, closed_address(), within=GENEROUS, max_bytes=100)
 
     page = run(work())
-    assert isinstance(page, NoPage)
+    assert isinstance(page, ScrapeFailure)
     assert "cannot connect" in page.cause
 
 
@@ -117,11 +117,11 @@ def test_an_address_where_nobody_listens() -> None:
 def test_an_impossible_address_is_a_cause_too(url: str) -> None:
     """An address that cannot be asked fails its member, not the scraper."""
 
-    async def work() -> Page | NoPage:
-        async with scrape_client(1) as client:
-            return await fetch(client, url, within=GENEROUS, largest=100)
+    async def work() -> MetricsPage | ScrapeFailure:
+        async with create_scrape_client(1) as client:
+            return await fetch_page(client, url, within=GENEROUS, max_bytes=100)
 
-    assert isinstance(run(work()), NoPage)
+    assert isinstance(run(work()), ScrapeFailure)
 
 
 def test_an_endless_page_is_cut_at_the_limit(golden) -> None:
@@ -135,7 +135,7 @@ def test_a_proxy_of_the_environment_is_not_used(monkeypatch: pytest.MonkeyPatch)
     """Members are asked directly, whatever proxy the shell has."""
     for name in ("http_proxy", "HTTP_PROXY", "ALL_PROXY", "all_proxy"):
         monkeypatch.setenv(name, closed_address())
-    assert run(fetched(answer(b"m 1\n"))) == Page(b"m 1\n")
+    assert run(fetched(answer(b"m 1\n"))) == MetricsPage(b"m 1\n")
 
 
 async def scraped(behaviours: dict[str, Behaviour], *, rounds: int, every: Duration = SHORT, wanted: str = "m") -> Rounds:
@@ -143,7 +143,7 @@ async def scraped(behaviours: dict[str, Behaviour], *, rounds: int, every: Durat
     got: Rounds = []
     async with AsyncExitStack() as stack:
         targets = {member: await stack.enter_async_context(serving(behave)) for member, behave in behaviours.items()}
-        client = await stack.enter_async_context(scrape_client(len(targets)))
+        client = await stack.enter_async_context(create_scrape_client(len(targets)))
 
         def on_round(round_: Round, samples: MemberSamples) -> None:
             got.append((round_, samples))
@@ -154,7 +154,7 @@ async def scraped(behaviours: dict[str, Behaviour], *, rounds: int, every: Durat
             targets=targets,
             every=every,
             timeout=every,
-            wanted=Wanted(frozenset({wanted})),
+            wanted=MetricFilter(frozenset({wanted})),
             client=client,
             clock=SystemClock(),
             on_round=on_round,
@@ -176,7 +176,7 @@ def test_members_fail_one_by_one(golden) -> None:
     for round_, samples in run(scraped({"good": good, **bad}, rounds=2, every=Duration.parse("700ms"))):
         assert round_.failed.keys() == bad.keys()
         assert samples["good"] == [
-            (labels_of("m", {"zone": "a", "instance": "good", "member": "good"}), 7.0),
+            (make_labels("m", {"zone": "a", "instance": "good", "member": "good"}), 7.0),
             (up_labels("good"), 1.0),
         ]
         for member in bad:
@@ -213,7 +213,7 @@ def test_scraping_goes_on_when_a_target_comes_back() -> None:
 
     async def work() -> list[bool]:
         got: list[bool] = []
-        async with serving(changing) as url, scrape_client(1) as client:
+        async with serving(changing) as url, create_scrape_client(1) as client:
 
             def on_round(round_: Round, samples: MemberSamples) -> None:
                 got.append(not round_.failed)
@@ -225,7 +225,7 @@ def test_scraping_goes_on_when_a_target_comes_back() -> None:
                 targets={"n1": url},
                 every=Duration.parse("100ms"),
                 timeout=Duration.parse("100ms"),
-                wanted=Wanted(None),
+                wanted=MetricFilter(None),
                 client=client,
                 clock=SystemClock(),
                 on_round=on_round,
@@ -242,12 +242,12 @@ def test_cancelling_ends_it_at_once() -> None:
     """A scraper in the middle of a round lets itself be cancelled."""
 
     async def work() -> None:
-        async with serving(silent) as url, scrape_client(1) as client:
+        async with serving(silent) as url, create_scrape_client(1) as client:
             scraper = Scraper(
                 targets={"n1": url},
                 every=GENEROUS,
                 timeout=GENEROUS,
-                wanted=Wanted(None),
+                wanted=MetricFilter(None),
                 client=client,
                 clock=SystemClock(),
                 on_round=lambda round_, samples: None,
@@ -270,8 +270,8 @@ def test_a_timeout_must_fit_its_interval(every: str, timeout: str, golden) -> No
             targets={},
             every=Duration.parse(every),
             timeout=Duration.parse(timeout),
-            wanted=Wanted(None),
-            client=scrape_client(1),
+            wanted=MetricFilter(None),
+            client=create_scrape_client(1),
             clock=SystemClock(),
             on_round=lambda round_, samples: None,
         )
@@ -280,8 +280,8 @@ def test_a_timeout_must_fit_its_interval(every: str, timeout: str, golden) -> No
 
 def test_the_targets_own_labels_move_out_of_the_way() -> None:
     """What a target calls ``member`` or ``instance`` becomes ``exported_…``, again and again where that is taken."""
-    own = labels_of("m", {"member": "x", "exported_member": "y", "a": "b"})
-    assert dict(with_target(own, "n1")) == {
+    own = make_labels("m", {"member": "x", "exported_member": "y", "a": "b"})
+    assert dict(add_target_labels(own, "n1")) == {
         "__name__": "m",
         "a": "b",
         "member": "n1",
@@ -293,4 +293,4 @@ def test_the_targets_own_labels_move_out_of_the_way() -> None:
 
 def test_a_target_cannot_say_that_it_is_up() -> None:
     """A target's own ``up`` does not stand beside ours, whichever value it has."""
-    assert labelled([(labels_of("up", {}), 1.0)], member="n1", is_up=False) == [(up_labels("n1"), 0.0)]
+    assert label_scraped_samples([(make_labels("up", {}), 1.0)], member="n1", is_up=False) == [(up_labels("n1"), 0.0)]

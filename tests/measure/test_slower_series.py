@@ -11,12 +11,12 @@ from past_record import objectives_of, record_of
 from scraped_past import MEMBERS, MS, SECOND
 from test_handovers_of_a_server import HELD, SERVER
 
-from meshkit_chaos.journal.recorder import Recorder
-from meshkit_chaos.judge.indicators import series_of
+from meshkit_chaos.journal.sample_recorder import Recorder
+from meshkit_chaos.judge.indicator_series import series_of
 from meshkit_chaos.judge.objectives import judge_objective
-from meshkit_chaos.measure.assembling import Assembler, ClockMap, Schedule
-from meshkit_chaos.measure.source import RawSeries
-from meshkit_chaos.promql import labels_of
+from meshkit_chaos.measure.round_assembler import ClockMap, RoundAssembler, ScrapeSchedule
+from meshkit_chaos.measure.source_api import RawSeries
+from meshkit_chaos.promql import make_labels
 from meshkit_chaos.slo import Band, Duration, Indicator
 
 BROKEN = (11 * SECOND, 20 * SECOND + 500 * MS)
@@ -25,13 +25,13 @@ SLOWER = pytest.mark.parametrize(("every", "phase"), [(3, 250), (4, 1850), (5, 5
 
 def record_with(indicator, *more, scraped=lambda member, at: True):
     """Members are scraped once a second."""
-    schedule = Schedule(every=SECOND, lag=0, member_label="instance", members={one: one for one in MEMBERS})
-    assembler, recorder = Assembler(schedule, begin=0), Recorder()
+    schedule = ScrapeSchedule(every=SECOND, lag=0, member_label="instance", members={one: one for one in MEMBERS})
+    assembler, recorder = RoundAssembler(schedule, begin=0), Recorder()
     for member, phase in zip(MEMBERS, (100, 400, 700), strict=True):
         times = [at for at in range(phase * MS, HELD.ended, SECOND) if scraped(member, at)]
         assembler.take(series(name, times, instance=member, job="mesh") for name in ("up", "serving"))
     assembler.take(more)
-    for round_, samples in assembler.due(HELD.ended, ClockMap(offset=0, error=0)):
+    for round_, samples in assembler.emit_due_rounds(HELD.ended, ClockMap(offset=0, error=0)):
         recorder.add_timed(round_, samples)
     record = record_of(HELD, SimpleNamespace(notes=(SERVER,), recorder=recorder))
     first, *others = record.entries
@@ -40,7 +40,7 @@ def record_with(indicator, *more, scraped=lambda member, at: True):
 
 
 def series(name, times, values=None, **labels):
-    return RawSeries(labels_of(name, labels), tuple(times), values or [1.0] * len(times))
+    return RawSeries(make_labels(name, labels), tuple(times), values or [1.0] * len(times))
 
 
 def is_broken(at):

@@ -8,7 +8,7 @@ from hypothesis import strategies as st
 from virtual_time import VirtualLoop, run_virtually
 
 from meshkit_chaos.clock import ManualClock
-from meshkit_chaos.measure.ticks import Ticker, next_due
+from meshkit_chaos.measure.ticker import Ticker, next_due_index
 from meshkit_chaos.slo import Duration
 
 MS = 10**6
@@ -26,7 +26,7 @@ def test_the_next_tick_is_the_first_not_too_late(origin: int, every: int, at_lea
     """It is no more than the grace late, and the one before it was, or was already given."""
     grace = int(every * share)
     now = origin + late
-    due = next_due(origin=origin, every=every, grace=grace, at_least=at_least, now=now)
+    due = next_due_index(origin=origin, every=every, grace=grace, at_least=at_least, now=now)
     assert due >= at_least
     assert now - (origin + due * every) <= grace
     assert due == at_least or now - (origin + (due - 1) * every) > grace
@@ -79,7 +79,7 @@ def test_more_ticks_between_those_of_the_schedule() -> None:
     async def work() -> list[int]:
         got = []
         for between in (None, 30 * MS, 30 * MS, 30 * MS, 30 * MS, None, None):
-            ticker.hasten(between)
+            ticker.set_extra_interval(between)
             tick = await ticker.next()
             assert tick is not None
             got.append(tick // MS)

@@ -6,16 +6,16 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from meshkit_chaos.measure.watch import IndicatorReading, Watch
+from meshkit_chaos.measure.guard_rail_state import GuardRailState, IndicatorReading
 from meshkit_chaos.slo import Duration, Goodness
 
 S = 10**9
 
 
-def fed(states: list[Goodness], bad_for: str = "2s") -> Watch:
-    watch = Watch(indicator="one leader", bad_for=Duration.parse(bad_for))
+def fed(states: list[Goodness], bad_for: str = "2s") -> GuardRailState:
+    watch = GuardRailState(indicator="one leader", bad_for=Duration.parse(bad_for))
     for second, state in enumerate(states):
-        watch = watch.fed(IndicatorReading(indicator="one leader", state=state, detail="its value is 2", tick=second * S))
+        watch = watch.advance(IndicatorReading(indicator="one leader", state=state, detail="its value is 2", tick=second * S))
     return watch
 
 
@@ -55,8 +55,8 @@ def test_a_round_counts_once() -> None:
     """Feeding the same reading again adds nothing."""
     watch = fed(["bad", "bad"])
     again = IndicatorReading(indicator="one leader", state="bad", detail="", tick=S)
-    assert watch.fed(again) == watch
-    assert watch.fed(IndicatorReading(indicator="one leader", state="unknown", detail="")) == watch
+    assert watch.advance(again) == watch
+    assert watch.advance(IndicatorReading(indicator="one leader", state="unknown", detail="")) == watch
 
 
 states = st.sampled_from(["good", "bad", "unknown"])

@@ -44,7 +44,7 @@ class Source:
 
     @property
     def module(self) -> str:
-        """As it is imported: ``meshkit_chaos.slo.band``."""
+        """As it is imported: ``meshkit_chaos.slo.threshold``."""
         parts = self.path.relative_to(SRC).with_suffix("").parts
         return ".".join(parts[:-1] if parts[-1] == "__init__" else parts)
 

@@ -15,7 +15,7 @@ from meshkit_chaos.cli.app import run
 from meshkit_chaos.pipelines.parsing import read_definition
 from meshkit_chaos.pipelines.platforms.table import PLATFORMS
 from meshkit_chaos.scenario.load import load_scenarios
-from meshkit_chaos.scenario.to_yaml import written_scenario
+from meshkit_chaos.scenario.to_yaml import scenario_to_yaml
 from meshkit_chaos.slo import Form
 from meshkit_chaos.slo.objective import OBJECTIVE_TYPES
 
@@ -35,7 +35,7 @@ def test_every_objective_type_is_registered_parsed_evaluated_and_written_back(fo
     (scenario,) = load_scenarios(Path("chaos-scenarios.yaml").read_bytes(), path="a").value.scenarios
     assert scenario.objectives[0].form == form
     assert json.loads(Path("out/verdict.json").read_text())["scenarios"][0]["objectives"]["it"] in {"pass", "fail"}
-    rewritten = load_scenarios(written_scenario(scenario, environment=None).encode(), path="b").value
+    rewritten = load_scenarios(scenario_to_yaml(scenario, environment=None).encode(), path="b").value
     assert rewritten.scenarios[0].objectives == scenario.objectives
     assert f"`{form}`" in (ROOT / "docs/glossary.md").read_text()
 

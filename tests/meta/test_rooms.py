@@ -116,7 +116,7 @@ def test_every_module_is_imported_without_a_warning() -> None:
     assert (result.returncode, result.stdout) == (0, ""), result.stdout + result.stderr
 
 
-CHANNELS = "meshkit_chaos.deliver.channels"
+CHANNELS = "meshkit_chaos.notify.channels"
 RECEIVERS = {"src/meshkit_chaos/cli/notify_listen.py"}
 """What takes the part of one channel's server."""
 

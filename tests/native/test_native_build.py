@@ -18,7 +18,7 @@ from native_files import elf
 
 from meshkit_chaos.cli.app import run
 from meshkit_chaos.native.build import build_variables
-from meshkit_chaos.native.results import read_report
+from meshkit_chaos.native.build_report import read_report
 from meshkit_chaos.native.verify import host_platform
 
 pytestmark = pytest.mark.skipif(host_platform() != "linux-x64", reason="needs Linux on x86-64: the programs are made for it")

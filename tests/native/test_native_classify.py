@@ -7,20 +7,20 @@ import struct
 import pytest
 from native_files import elf, macho, pe, universal
 
-from meshkit_chaos.journal.binaries import BinaryFacts
-from meshkit_chaos.native import marks
+from meshkit_chaos.journal.binary_facts import BinaryFacts
+from meshkit_chaos.native import byte_signatures
+from meshkit_chaos.native.byte_source import CHUNK, MemorySource, scan_bytes
 from meshkit_chaos.native.classify import classify
-from meshkit_chaos.native.source import CHUNK, Memory, sweep
-from meshkit_chaos.native.verify import objections
+from meshkit_chaos.native.verify import find_violations
 
 DOTNET = {"__managedcode": b"\xc3", "__modules": b"\0", ".hydrated": b"\0", ".dotnet_eh_table": b"\0"}
-GO_INFO = marks.GO + b"\x08\x02" + bytes(16) + b"\x08go1.27.3"
-BUNDLED = struct.pack("<Q", 4711) + marks.BUNDLE
-UNBUNDLED = bytes(8) + marks.BUNDLE
+GO_INFO = byte_signatures.GO + b"\x08\x02" + bytes(16) + b"\x08go1.27.3"
+BUNDLED = struct.pack("<Q", 4711) + byte_signatures.BUNDLE
+UNBUNDLED = bytes(8) + byte_signatures.BUNDLE
 
 
 def facts_of(data: bytes) -> BinaryFacts:
-    return classify(Memory(data), path="x")
+    return classify(MemorySource(data), path="x")
 
 
 @pytest.mark.parametrize(
@@ -48,10 +48,10 @@ def test_native_code_is_known_by_who_made_it(data: bytes, toolchain: str, eviden
 @pytest.mark.parametrize(
     ("data", "binary_class", "reason"),
     [
-        (elf(body=marks.METADATA), "jit", "IL metadata (BSJB at byte"),
+        (elf(body=byte_signatures.METADATA), "jit", "IL metadata (BSJB at byte"),
         (elf(body=BUNDLED), "jit", "single-file bundle, which starts at byte 4711"),
         (elf(body=UNBUNDLED), "jit", "a .NET host (apphost): it loads a runtime and a .dll"),
-        (elf(body=marks.APP_PLACE), "jit", "not bound to its .dll yet"),
+        (elf(body=byte_signatures.APP_PLACEHOLDER), "jit", "not bound to its .dll yet"),
         (elf(body=b"hostfxr_main"), "jit", "a host that loads the .NET runtime"),
         (elf(body=b"coreclr_initialize"), "jit", "the .NET runtime with its compiler"),
         (elf(body=b"JNI_CreateJavaVM"), "jit", "a Java virtual machine"),
@@ -93,12 +93,12 @@ def test_what_is_not_native_is_refused_with_the_reason(data: bytes, binary_class
     facts = facts_of(data)
     assert facts.binary_class == binary_class
     assert any(reason in told for told in facts.refusals), facts.refusals
-    assert objections(facts, demand="required")
+    assert find_violations(facts, requirement="required")
 
 
 def test_a_mark_is_stronger_than_a_toolchain() -> None:
     """Code compiled ahead of time with IL metadata inside is refused all the same."""
-    facts = facts_of(elf(sections=DOTNET, body=marks.METADATA))
+    facts = facts_of(elf(sections=DOTNET, body=byte_signatures.METADATA))
     assert (facts.binary_class, facts.toolchain) == ("jit", "dotnet")
 
 
@@ -110,8 +110,8 @@ def test_four_letters_by_chance_are_no_metadata() -> None:
 def test_a_mark_across_two_chunks_is_found() -> None:
     """Where a file is read in pieces, a mark on the border is seen, at its true place."""
     place = CHUNK - 5
-    data = bytes(place) + marks.METADATA + bytes(100)
-    assert sweep(Memory(data), marks.MARKS).marks == {"metadata": place}
+    data = bytes(place) + byte_signatures.METADATA + bytes(100)
+    assert scan_bytes(MemorySource(data), byte_signatures.SIGNATURES).marks == {"metadata": place}
 
 
 @pytest.mark.parametrize(
@@ -135,15 +135,15 @@ def test_the_platform_is_read_from_the_headers(data: bytes, platforms: tuple[str
 
 def test_another_platform_is_refused(golden) -> None:
     """A native program for another platform is no program here, and the reason names both."""
-    told = objections(facts_of(elf(machine=183)), demand="required", wanted="linux-x64")
+    told = find_violations(facts_of(elf(machine=183)), requirement="required", runtime="linux-x64")
     assert told == golden
 
 
 def test_a_static_program_fits_both_kinds_of_linux() -> None:
     """What needs no C library runs with either; what needs musl does not run on glibc."""
     static, musl = elf(), elf(loader="/lib/ld-musl-x86_64.so.1", linked=("libc.so",))
-    assert objections(facts_of(static), demand="required", wanted="linux-musl-x64") == ()
-    assert objections(facts_of(musl), demand="required", wanted="linux-x64")
+    assert find_violations(facts_of(static), requirement="required", runtime="linux-musl-x64") == ()
+    assert find_violations(facts_of(musl), requirement="required", runtime="linux-x64")
 
 
 @pytest.mark.parametrize(
@@ -169,28 +169,28 @@ def test_a_shared_library_is_native_and_no_program(golden) -> None:
     """A library is recognised and not accepted as something to execute."""
     facts = facts_of(elf(kind=3, linked=("libc.so.6",), sections=DOTNET))
     assert (facts.binary_class, facts.executable) == ("native", False)
-    assert objections(facts, demand="required") == golden
+    assert find_violations(facts, requirement="required") == golden
 
 
 def test_an_interpreter_inside_is_accepted_only_where_it_is_said() -> None:
     """The class embeds-interpreter passes the demand of that name, and not the stricter one; a script passes neither."""
     frozen, script = facts_of(elf(sections={".PyRuntime": b"\0"})), facts_of(b"#!/bin/sh\n")
-    assert objections(frozen, demand="embeds-interpreter") == ()
-    assert objections(frozen, demand="required")
-    assert objections(script, demand="embeds-interpreter")
+    assert find_violations(frozen, requirement="embeds-interpreter") == ()
+    assert find_violations(frozen, requirement="required")
+    assert find_violations(script, requirement="embeds-interpreter")
 
 
 def test_a_digest_is_demanded_whatever_else_is() -> None:
     """Another digest is refused, also of a binary that may be anything."""
     facts = facts_of(elf())
-    assert objections(facts, demand="any", digest=facts.digest) == ()
-    assert objections(facts, demand="any", digest="0" * 64)
+    assert find_violations(facts, requirement="any", digest=facts.digest) == ()
+    assert find_violations(facts, requirement="any", digest="0" * 64)
 
 
 def test_what_could_not_be_read_to_its_end_is_never_accepted(golden) -> None:
     """Without a digest there is nothing to run exactly as it was verified, also where any class will do."""
     unread = BinaryFacts(path="x", digest="", size=1, format="other", binary_class="damaged", refusals=("it changed",))
-    assert objections(unread, demand="any") == golden
+    assert find_violations(unread, requirement="any") == golden
 
 
 def test_linked_libraries_and_identity_are_told() -> None:

@@ -13,10 +13,10 @@ from pathlib import Path
 
 import pytest
 
-from meshkit_chaos.journal.binaries import BinaryFacts
+from meshkit_chaos.journal.binary_facts import BinaryFacts
+from meshkit_chaos.native.byte_source import MemorySource
 from meshkit_chaos.native.classify import classify
-from meshkit_chaos.native.source import Memory
-from meshkit_chaos.native.verify import host_platform, objections, verify
+from meshkit_chaos.native.verify import find_violations, host_platform, verify
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(300)]
 SCRIPT = "print('hello')\n"
@@ -90,7 +90,7 @@ def test_a_native_program_is_known(name: str, tmp_path: Path) -> None:
     facts = verify(make(tmp_path))
     assert (facts.binary_class, facts.toolchain) == ("native", toolchain), facts
     assert any(evidence in told for told in facts.evidence), facts.evidence
-    assert objections(facts, demand="required", wanted=host_platform()) == ()
+    assert find_violations(facts, requirement="required", runtime=host_platform()) == ()
 
 
 def test_a_small_go_program_is_known_stripped_or_not(tmp_path: Path) -> None:
@@ -107,8 +107,8 @@ def test_a_real_program_for_macos_is_known_and_not_for_here(tmp_path: Path) -> N
     facts = verify(go_program(tmp_path, GOOS="darwin", GOARCH="arm64"))
     assert (facts.format, facts.binary_class, facts.toolchain, facts.platforms) == ("mach-o", "native", "go", ("osx-arm64",))
     assert "/usr/lib/libSystem.B.dylib" in facts.linked
-    assert objections(facts, demand="required", wanted="osx-arm64") == ()
-    assert objections(facts, demand="required", wanted="linux-x64") == ("it is for osx-arm64, expected linux-x64",)
+    assert find_violations(facts, requirement="required", runtime="osx-arm64") == ()
+    assert find_violations(facts, requirement="required", runtime="linux-x64") == ("it is for osx-arm64, expected linux-x64",)
 
 
 @pytest.mark.parametrize(("name", "platform"), [("w64.exe", "win-x64"), ("w32.exe", "win-x86"), ("w64-arm.exe", "win-arm64")])
@@ -117,7 +117,7 @@ def test_real_programs_for_windows_are_known(name: str, platform: str) -> None:
     facts = verify(one(package("pip"), name))
     assert (facts.format, facts.binary_class, facts.platforms) == ("pe", "native", (platform,))
     assert "KERNEL32.dll" in facts.linked
-    assert objections(facts, demand="required", wanted=platform) == ()
+    assert find_violations(facts, requirement="required", runtime=platform) == ()
 
 
 @pytest.mark.parametrize("name", ["fixedwidth", "pyaniparser"])
@@ -126,7 +126,7 @@ def test_dotnet_native_aot_is_known(name: str) -> None:
     facts = verify(one(package(name), "*.so"))
     assert (facts.binary_class, facts.toolchain) == ("native", "dotnet")
     assert any("__managedcode" in told for told in facts.evidence)
-    assert objections(facts, demand="required", wanted=host_platform()) == ("it is a shared library, not a program",)
+    assert find_violations(facts, requirement="required", runtime=host_platform()) == ("it is a shared library, not a program",)
 
 
 @pytest.mark.parametrize(
@@ -188,8 +188,8 @@ def test_a_program_with_its_interpreter_inside_is_a_class_of_its_own(
     facts = verify(make(tmp_path))
     assert facts.binary_class == "embeds-interpreter"
     assert any(reason in told for told in facts.refusals), facts.refusals
-    assert objections(facts, demand="required", wanted=host_platform())
-    assert objections(facts, demand="embeds-interpreter", wanted=host_platform()) == ()
+    assert find_violations(facts, requirement="required", runtime=host_platform())
+    assert find_violations(facts, requirement="embeds-interpreter", runtime=host_platform()) == ()
 
 
 def test_scripts_and_zip_apps_are_refused(tmp_path: Path) -> None:
@@ -209,7 +209,7 @@ def test_a_real_program_that_is_cut_off_is_damaged(tmp_path: Path) -> None:
     data = rust_program(tmp_path, "-C", "strip=symbols").read_bytes()
 
     def cut(length: int) -> BinaryFacts:
-        return classify(Memory(data[:length]), path="x")
+        return classify(MemorySource(data[:length]), path="x")
 
     for length in (1, 20, 63, 64, 200, 4096, len(data) // 2, len(data) - 1):
         facts = cut(length)

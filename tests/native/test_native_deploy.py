@@ -16,12 +16,12 @@ from meshkit_chaos.errors import CannotRun, EnvironmentProblem
 from meshkit_chaos.execution.native_builds import as_built
 from meshkit_chaos.faults import Kill, Start
 from meshkit_chaos.journal.events import DeployDone, MemberUp
-from meshkit_chaos.native.placing import placed_at
-from meshkit_chaos.native.results import BuildReport, BuiltBinary
+from meshkit_chaos.json_codec import decode, encode, encode_pretty
+from meshkit_chaos.native.build_report import BuildReport, BuiltBinary
+from meshkit_chaos.native.verified_copy import binary_copy_path
 from meshkit_chaos.native.verify import host_platform, verify
 from meshkit_chaos.scenario.environment import EnvironmentDescription
 from meshkit_chaos.scenario.load import load_environment
-from meshkit_chaos.slo.codec import decode, encode, encode_pretty
 
 SLEEP = shutil.which("sleep") or ""
 pytestmark = pytest.mark.skipif(
@@ -56,8 +56,8 @@ def described(tmp_path: Path) -> EnvironmentDescription:
 
 
 def planned(described: EnvironmentDescription, folder: Path) -> ProcessEnvironment:
-    return ProcessEnvironment.planned(
-        folder / "environment", described, environment_id="sleepers", marker=ulid(SystemClock()), given={}
+    return ProcessEnvironment.prepare(
+        folder / "environment", described, environment_id="sleepers", marker=ulid(SystemClock()), overrides={}
     )
 
 
@@ -122,7 +122,7 @@ def test_a_member_that_comes_back_is_the_same_binary(described: EnvironmentDescr
         await environment.pull(Start(member="sleeper-1"))
         after = await environment.observe()
         assert after["sleeper-1"].binary_digest == before["sleeper-1"].binary_digest
-        copy = placed_at(environment.data_folder, "sleeper")
+        copy = binary_copy_path(environment.data_folder, "sleeper")
         copy.unlink()
         shutil.copy(shutil.which("tail") or "", copy)
         await environment.pull(Kill(member="sleeper-2"))

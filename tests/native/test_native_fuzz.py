@@ -12,8 +12,8 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from native_files import BASE, elf, macho, pe, universal
 
+from meshkit_chaos.native.byte_source import MemorySource
 from meshkit_chaos.native.classify import classify
-from meshkit_chaos.native.source import Memory
 from thoroughness import examples, some
 
 SEEDS = (
@@ -41,7 +41,7 @@ def mangled(draw: st.DrawFn) -> bytes:
 @settings(max_examples=examples(400), deadline=None)
 def test_mangled_headers_have_an_answer(data: bytes) -> None:
     """Sizes, offsets and counts out of range give a class and a reason; native is said only with evidence."""
-    facts = classify(Memory(data), path="x")
+    facts = classify(MemorySource(data), path="x")
     assert (facts.binary_class == "native") is not bool(facts.refusals)
     assert len(facts.linked) < 5000
     if facts.binary_class == "native" and facts.executable:
@@ -55,7 +55,7 @@ def test_mangled_headers_have_an_answer(data: bytes) -> None:
 @settings(max_examples=examples(300), deadline=None)
 def test_noise_behind_a_magic_number_has_an_answer(noise: bytes, magic: bytes) -> None:
     """Random bytes behind the first ones of a format are never native."""
-    facts = classify(Memory(magic + noise), path="x")
+    facts = classify(MemorySource(magic + noise), path="x")
     assert facts.binary_class != "native"
     assert facts.refusals
 
@@ -65,7 +65,7 @@ def test_a_header_that_counts_too_much_is_refused(claimed: int) -> None:
     """A count that no program has is refused before anything of it is read."""
     data = bytearray(elf())
     struct.pack_into("<H", data, 56, claimed)
-    facts = classify(Memory(bytes(data)), path="x")
+    facts = classify(MemorySource(bytes(data)), path="x")
     assert facts.refusals[0].startswith(f"the ELF header lists {claimed} segments")
 
 
@@ -93,7 +93,7 @@ def overlapping(*, sections: int = 0, libraries: int = 0) -> bytes:
 def test_names_that_overlap_stay_small(data: bytes) -> None:
     """Names that share their bytes, thousands of times: never more text than a few times the file, nor the time to make it."""
     with bounded_memory(64):
-        facts = classify(Memory(data), path="x")
+        facts = classify(MemorySource(data), path="x")
     assert sum(map(len, facts.linked)) < 5_000_000
 
 
@@ -112,5 +112,5 @@ def bounded_memory(most_mib: int) -> Iterator[None]:
 def test_every_cut_has_an_answer(seed: bytes) -> None:
     """A file cut off at any byte is answered, and never native without its whole program."""
     for length in range(0, len(seed), 7):
-        facts = classify(Memory(seed[:length]), path="x")
+        facts = classify(MemorySource(seed[:length]), path="x")
         assert facts.refusals, length

@@ -13,8 +13,8 @@ import pytest
 from native_files import elf
 
 from meshkit_chaos.errors import EnvironmentProblem
-from meshkit_chaos.journal.binaries import BinaryFacts
-from meshkit_chaos.native.placing import open_placed, place, placed_at
+from meshkit_chaos.journal.binary_facts import BinaryFacts
+from meshkit_chaos.native.verified_copy import binary_copy_path, copy_and_verify, open_verified_copy
 from meshkit_chaos.native.verify import host_platform
 
 pytestmark = pytest.mark.skipif(host_platform() != "linux-x64", reason="needs Linux on x86-64: the programs are made for it")
@@ -29,13 +29,13 @@ def built(tmp_path: Path) -> Path:
 
 def placed(built: Path, data: Path, *, digest: str = "") -> tuple[Path, BinaryFacts]:
     data.mkdir(mode=0o700, exist_ok=True)
-    copy = placed_at(str(data), "mesh")
-    return copy, place(built, copy, name="mesh", demand="required", wanted="linux-x64", digest=digest)
+    copy = binary_copy_path(str(data), "mesh")
+    return copy, copy_and_verify(built, copy, name="mesh", requirement="required", runtime="linux-x64", digest=digest)
 
 
 def executed(copy: Path, facts: BinaryFacts, *, meanwhile: Callable[[], None] = lambda: None) -> int:
     """Run it as a member is run; ``meanwhile`` happens between the look and the execution."""
-    descriptor = open_placed(copy, facts, name="mesh")
+    descriptor = open_verified_copy(copy, facts, name="mesh")
     try:
         meanwhile()
         return subprocess.run(
@@ -60,7 +60,7 @@ def test_a_binary_swapped_before_deployment_is_not_run(built: Path, tmp_path: Pa
     built.write_bytes(elf(body=b"another"))
     with pytest.raises(EnvironmentProblem, match="expected " + asked):
         placed(built, tmp_path / "data", digest=asked)
-    assert not placed_at(str(tmp_path / "data"), "mesh").exists()
+    assert not binary_copy_path(str(tmp_path / "data"), "mesh").exists()
 
 
 def test_what_is_swapped_during_the_copy_is_refused_by_what_was_copied(built: Path, tmp_path: Path) -> None:
@@ -137,13 +137,13 @@ def test_the_bill_of_materials_is_part_of_the_facts(built: Path, tmp_path: Path,
     """The digest of the SBOM that came with it is recorded; one that is asked for and missing stops the deployment."""
     bill = tmp_path / "mesh.cdx.json"
     bill.write_bytes(b"{}")
-    copy = placed_at(str(tmp_path), "mesh")
+    copy = binary_copy_path(str(tmp_path), "mesh")
     words = {"name": "mesh", "wanted": "linux-x64"}
-    facts = place(built, copy, demand="required", sbom=bill, **words)
+    facts = copy_and_verify(built, copy, requirement="required", sbom=bill, **words)
     assert facts.sbom == hashlib.sha256(b"{}").hexdigest()
     bill.unlink()
     copy.unlink()
     with pytest.raises(EnvironmentProblem) as raised:
-        place(built, copy, demand="required", sbom=bill, **words)
+        copy_and_verify(built, copy, requirement="required", sbom=bill, **words)
     assert str(raised.value) == golden
     assert not copy.exists()

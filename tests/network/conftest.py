@@ -12,14 +12,14 @@ from typing import TypeVar
 import pytest
 from traces import Traces
 
-from meshkit_chaos.environments.kinds.process.spawning import marks
+from meshkit_chaos.environments.kinds.process.member_launcher import marker_variables as marks
 from meshkit_chaos.environments.processes import kill_all
 from meshkit_chaos.errors import CannotRun
 from meshkit_chaos.faults import SWITCH, Unshape
-from meshkit_chaos.network.addresses import addresses
-from meshkit_chaos.network.lab import Lab
-from meshkit_chaos.network.needs import refuse_where_impossible
-from meshkit_chaos.scenario.environment import Network
+from meshkit_chaos.network.addresses import assign_addresses as addresses
+from meshkit_chaos.network.host_support import require_network_support as refuse_where_impossible
+from meshkit_chaos.network.isolated_network import IsolatedNetwork as Lab
+from meshkit_chaos.scenario.environment import NetworkSettings as Network
 
 sys.path[:0] = [str(Path(__file__).parents[1] / room) for room in ("run", "lab", "environments")]
 T = TypeVar("T")
@@ -72,7 +72,7 @@ def with_lab(shared_lab: Lab) -> WithLab[T]:
     """Do something with a lab without layers. A test that may leave packets under way takes a new one."""
 
     async def unshaped(work: Callable[[Lab], Awaitable[T]]) -> T:
-        for member, layers in (await shared_lab.in_force()).items():
+        for member, layers in (await shared_lab.layer_counts()).items():
             for layer in layers:
                 await shared_lab.change(Unshape(member=member, layer=layer))
         return await work(shared_lab)

@@ -15,13 +15,13 @@ from typing import Any
 import pytest
 from test_lab import counts, sent, shape
 
-from meshkit_chaos.environments.kinds.process.spawning import marks
+from meshkit_chaos.environments.kinds.process.member_launcher import marker_variables
 from meshkit_chaos.environments.processes import kill_all
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.faults import SWITCH, Unshape
-from meshkit_chaos.network.addresses import addresses
-from meshkit_chaos.network.lab import Lab
-from meshkit_chaos.scenario.environment import Network
+from meshkit_chaos.network.addresses import assign_addresses
+from meshkit_chaos.network.isolated_network import IsolatedNetwork
+from meshkit_chaos.scenario.environment import NetworkSettings
 from meshkit_chaos.slo import Duration, Ratio
 
 pytestmark = pytest.mark.timeout(900)
@@ -30,14 +30,14 @@ pytestmark = pytest.mark.timeout(900)
 @pytest.fixture(autouse=True)
 def patient(monkeypatch: pytest.MonkeyPatch) -> None:
     """An emulated processor that reads Python's modules over 9p takes a minute to start a process, and seconds to answer."""
-    monkeypatch.setattr("meshkit_chaos.network.lab._UP_WITHIN_S", 400)
-    monkeypatch.setattr("meshkit_chaos.network.lab._ANSWER_WITHIN_S", 30)
+    monkeypatch.setattr("meshkit_chaos.network.isolated_network._UP_WITHIN_S", 400)
+    monkeypatch.setattr("meshkit_chaos.network.isolated_network._ANSWER_WITHIN_S", 30)
 
 
 @asynccontextmanager
-async def netem(folder: Path) -> AsyncIterator[Lab]:
-    lab = Lab(folder, addresses(str(folder), ("a", "b", "c")))
-    process, ready = await lab.start(Network(backend="netem"), variables=marks(str(folder), SWITCH))
+async def netem(folder: Path) -> AsyncIterator[IsolatedNetwork]:
+    lab = IsolatedNetwork(folder, assign_addresses(str(folder), ("a", "b", "c")))
+    process, ready = await lab.start(NetworkSettings(backend="netem"), variables=marker_variables(str(folder), SWITCH))
     assert ready.backend == "netem"
     try:
         yield lab
@@ -46,12 +46,12 @@ async def netem(folder: Path) -> AsyncIterator[Lab]:
         process.wait()
 
 
-async def middle(lab: Lab, **way: Any) -> float:
+async def middle(lab: IsolatedNetwork, **way: Any) -> float:
     """The median lateness in milliseconds."""
     return statistics.median(late for _, late in await sent(lab, 50, every_s=0.005, **way)) * 1000
 
 
-async def arriving(lab: Lab, count: int) -> int:
+async def arriving(lab: IsolatedNetwork, count: int) -> int:
     return len(await sent(lab, count))
 
 
@@ -83,7 +83,7 @@ def test_every_policy_acts_and_is_lifted(tmp_path: Path) -> None:
             await lab.change(shape(cut=True, only="udp", lasting="3s"))
             assert await arriving(lab, 50) == 0
             await asyncio.sleep(3)
-            assert await lab.in_force() == {}
+            assert await lab.layer_counts() == {}
             assert await arriving(lab, 50) == 50
 
     asyncio.run(work())
@@ -96,6 +96,6 @@ def test_what_netem_is_not_asked_for_is_refused(tmp_path: Path) -> None:
         async with netem(tmp_path) as lab:
             with pytest.raises(EnvironmentProblem, match="userspace"):
                 await lab.change(shape(loss=Ratio(0.1), loss_burst=3))
-            assert await lab.in_force() == {}
+            assert await lab.layer_counts() == {}
 
     asyncio.run(work())

@@ -9,8 +9,8 @@ from msgspec import structs
 from wire import MS, S, drawing, packet
 
 from meshkit_chaos.faults import LinkPolicy, PacketCounts, Shape, Unshape
-from meshkit_chaos.network import fabric as fabric_module
-from meshkit_chaos.network.fabric import Fabric
+from meshkit_chaos.network import link_shaping as fabric_module
+from meshkit_chaos.network.link_shaping import Fabric
 from meshkit_chaos.slo import Duration, Ratio
 from thoroughness import examples
 
@@ -45,10 +45,10 @@ def test_layers_add_up() -> None:
     fabric.change(shape(slow(10), layer="x"), 0)
     fabric.change(shape(slow(5), layer="y"), 0)
     assert fabric.send(("a", "b"), ONE, 0) == []
-    assert fabric.next_at() == 15 * MS
-    assert fabric.due(15 * MS - 1) == []
-    assert fabric.due(15 * MS) == [("b", ONE)]
-    counts = fabric.in_force(20 * MS)["a"]
+    assert fabric.next_event_at() == 15 * MS
+    assert fabric.pop_due(15 * MS - 1) == []
+    assert fabric.pop_due(15 * MS) == [("b", ONE)]
+    counts = fabric.layer_counts(20 * MS)["a"]
     assert [counts[name].delayed for name in ("x", "y")] == [1, 1]
 
 
@@ -58,10 +58,12 @@ def test_the_same_layer_again_is_no_other_layer() -> None:
     fabric.change(shape(slow(10), lasting=S), 0)
     fabric.send(("a", "b"), ONE, 0)
     fabric.change(shape(slow(10), lasting=S), S // 2)
-    assert fabric.in_force(S)["a"]["x"].seen == 1
-    assert fabric.in_force(S + S // 2) == {}
+    assert fabric.layer_counts(S)["a"]["x"].seen == 1
+    assert fabric.layer_counts(S + S // 2) == {}
     fabric.change(shape(LinkPolicy(cut=True), lasting=S), S // 2)
-    assert fabric.in_force(S)["a"]["x"] == PacketCounts(seen=0, dropped=0, delayed=0, duplicated=0, reordered=0, corrupted=0)
+    assert fabric.layer_counts(S)["a"]["x"] == PacketCounts(
+        seen=0, dropped=0, delayed=0, duplicated=0, reordered=0, corrupted=0
+    )
     assert fabric.send(("a", "b"), ONE, S // 2) == []
 
 
@@ -69,12 +71,12 @@ def test_a_layer_ends_by_itself() -> None:
     """When its time is over nobody needs to lift it, and whoever serves the fabric is told when that is."""
     fabric = Fabric(drawing)
     fabric.change(shape(LinkPolicy(cut=True), lasting=S), 0)
-    assert fabric.next_at() == S
+    assert fabric.next_event_at() == S
     assert fabric.send(("a", "b"), ONE, S - 1) == []
-    fabric.due(S)
+    fabric.pop_due(S)
     assert fabric.send(("a", "b"), ONE, S) == [ONE]
-    assert fabric.in_force(S) == {}
-    assert fabric.next_at() is None
+    assert fabric.layer_counts(S) == {}
+    assert fabric.next_event_at() is None
 
 
 def test_lifting_is_idempotent_and_delivers_what_was_held() -> None:
@@ -85,8 +87,8 @@ def test_lifting_is_idempotent_and_delivers_what_was_held() -> None:
     fabric.change(Unshape(member="a", layer="x"), 5 * MS)
     fabric.change(Unshape(member="a", layer="x"), 5 * MS)
     fabric.change(Unshape(member="c", layer="never"), 5 * MS)
-    assert fabric.due(5 * MS) == [("b", ONE)]
-    assert fabric.due(2 * S) == []
+    assert fabric.pop_due(5 * MS) == [("b", ONE)]
+    assert fabric.pop_due(2 * S) == []
 
 
 def test_lifting_one_layer_lets_go_nothing_that_another_holds() -> None:
@@ -97,7 +99,7 @@ def test_lifting_one_layer_lets_go_nothing_that_another_holds() -> None:
         fabric.change(shape(slow(50), layer="y"), 0)
         fabric.send(("a", "b"), ONE, 0)
         fabric.change(Unshape(member="a", layer=lifted), 10 * MS)
-        assert (fabric.due(due - 1), fabric.due(due)) == ([], [("b", ONE)])
+        assert (fabric.pop_due(due - 1), fabric.pop_due(due)) == ([], [("b", ONE)])
 
 
 def test_a_layer_that_changes_lets_go_nothing() -> None:
@@ -106,11 +108,11 @@ def test_a_layer_that_changes_lets_go_nothing() -> None:
     fabric.change(shape(slow(500)), 0)
     fabric.send(("a", "b"), ONE, 0)
     fabric.change(shape(slow(600)), 100 * MS)
-    assert (fabric.due(500 * MS - 1), fabric.due(500 * MS)) == ([], [("b", ONE)])
+    assert (fabric.pop_due(500 * MS - 1), fabric.pop_due(500 * MS)) == ([], [("b", ONE)])
     fabric.send(("a", "b"), ONE, 500 * MS)
     fabric.change(shape(slow(700)), 600 * MS)
     fabric.change(Unshape(member="a", layer="x"), 650 * MS)
-    assert fabric.due(650 * MS) == [("b", ONE)]
+    assert fabric.pop_due(650 * MS) == [("b", ONE)]
 
 
 def test_the_links_of_a_sender_share_its_rate() -> None:
@@ -120,7 +122,7 @@ def test_the_links_of_a_sender_share_its_rate() -> None:
     big = packet(size=500)
     for receiver in ("b", "c"):
         assert fabric.send(("a", receiver), big, 0) == []
-    assert [fabric.due(at) for at in (S // 2, S - 1, S)] == [[("b", big)], [], [("c", big)]]
+    assert [fabric.pop_due(at) for at in (S // 2, S - 1, S)] == [[("b", big)], [], [("c", big)]]
 
 
 def test_what_is_under_way_when_a_link_is_cut_never_arrives() -> None:
@@ -129,8 +131,8 @@ def test_what_is_under_way_when_a_link_is_cut_never_arrives() -> None:
     fabric.change(shape(slow(50), layer="slow"), 0)
     fabric.send(("a", "b"), ONE, 0)
     fabric.change(shape(LinkPolicy(cut=True), layer="cut"), 10 * MS)
-    assert fabric.due(S) == []
-    assert fabric.in_force(S)["a"]["cut"].dropped == 1
+    assert fabric.pop_due(S) == []
+    assert fabric.layer_counts(S)["a"]["cut"].dropped == 1
 
 
 def test_what_is_held_is_bounded(monkeypatch: object) -> None:
@@ -138,10 +140,10 @@ def test_what_is_held_is_bounded(monkeypatch: object) -> None:
     fabric = Fabric(drawing)
     fabric.change(shape(slow(60_000)), 0)
     big = packet(size=60_000)
-    count = fabric_module.MOST_HELD // len(big)
+    count = fabric_module.MAX_HELD_BYTES // len(big)
     for _ in range(count + 10):
         fabric.send(("a", "b"), big, 0)
-    assert fabric.in_force(1)["a"]["x"].dropped == 10
+    assert fabric.layer_counts(1)["a"]["x"].dropped == 10
 
 
 @pytest.mark.parametrize("in_order", [True, False])
@@ -154,9 +156,9 @@ def test_a_jitter_may_keep_the_order(in_order: bool) -> None:
     for number, one in enumerate(packets):
         policy = late if number < 50 else structs.replace(late, delay=Duration(2 * MS))
         fabric.change(shape(policy), number * MS)
-        arrived += [found for _, found in fabric.due(number * MS)]
+        arrived += [found for _, found in fabric.pop_due(number * MS)]
         arrived += fabric.send(("a", "b"), one, number * MS)
-    arrived += [found for _, found in fabric.due(S)]
+    arrived += [found for _, found in fabric.pop_due(S)]
     assert sorted(arrived) == packets
     assert (arrived == packets) is in_order
 
@@ -216,14 +218,14 @@ def test_whatever_is_done_all_ends_well(acts: list[Shape | Unshape | tuple[str, 
     now = 0
     for act in acts:
         now += MS
-        fabric.due(now)
+        fabric.pop_due(now)
         if isinstance(act, tuple):
             fabric.send(act, ONE, now)
         else:
             fabric.change(act, now)
-    while (at := fabric.next_at()) is not None:
-        assert at >= now or fabric.due(now) is not None
+    while (at := fabric.next_event_at()) is not None:
+        assert at >= now or fabric.pop_due(now) is not None
         now = max(now, at)
-        fabric.due(now)
-    assert fabric.in_force(now) == {}
+        fabric.pop_due(now)
+    assert fabric.layer_counts(now) == {}
     assert all(fabric.send((one, other), ONE, now) == [ONE] for one in NAMES for other in NAMES)

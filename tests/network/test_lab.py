@@ -14,10 +14,10 @@ from typing import Any
 
 import pytest
 
-from meshkit_chaos.environments.processes import stat_of
+from meshkit_chaos.environments.processes import read_process_stat
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.faults import LinkPolicy, PacketCounts, Shape, Unshape
-from meshkit_chaos.network.lab import Lab
+from meshkit_chaos.network.isolated_network import IsolatedNetwork
 from meshkit_chaos.slo import Duration, Ratio
 
 pytestmark = pytest.mark.lab
@@ -26,7 +26,7 @@ QUIET_S = 0.25
 LOOK_S = 0.02
 ALL_COME_S = 10.0
 ToCome = Callable[[], Awaitable[int]]
-WithLab = Callable[[Callable[[Lab], Awaitable[Any]]], Any]
+WithLab = Callable[[Callable[[IsolatedNetwork], Awaitable[Any]]], Any]
 
 
 def shape(member: str = "a", *towards: str, layer: str = "x", lasting: str = "60s", **policy: Any) -> Shape:
@@ -48,8 +48,10 @@ class Wire:
     to: tuple[str, int]
 
     @classmethod
-    async def between(cls, lab: Lab, sender: str, receiver: str, *, port: int = PORT, size: int = 4 * 1024 * 1024) -> Wire:
-        out, into = await lab.door(sender, "udp"), await lab.door(receiver, "udp")
+    async def between(
+        cls, lab: IsolatedNetwork, sender: str, receiver: str, *, port: int = PORT, size: int = 4 * 1024 * 1024
+    ) -> Wire:
+        out, into = await lab.open_socket(sender, "udp"), await lab.open_socket(receiver, "udp")
         into.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUFFORCE if hasattr(socket, "SO_RCVBUFFORCE") else 33, size)
         to = lab.addresses[receiver], port
         into.bind(to)
@@ -91,7 +93,7 @@ class Wire:
 
 
 async def sent(
-    lab: Lab,
+    lab: IsolatedNetwork,
     count: int,
     *,
     sender: str = "a",
@@ -119,19 +121,19 @@ async def sent(
         wire.close()
 
 
-async def soonest(lab: Lab) -> float:
+async def soonest(lab: IsolatedNetwork) -> float:
     """How late the least late of some packets is: the machine may be busy, and is not all the time."""
     return min(late for _, late in await sent(lab, 30, every_s=0.002, all_come=True))
 
 
-async def counts(lab: Lab, layer: str = "x", member: str = "a") -> PacketCounts:
-    return (await lab.in_force())[member][layer]
+async def counts(lab: IsolatedNetwork, layer: str = "x", member: str = "a") -> PacketCounts:
+    return (await lab.layer_counts())[member][layer]
 
 
 def test_packets_pass_in_order_and_soon(with_lab: WithLab) -> None:
     """A link without a layer delivers everything, in order, and in less than a millisecond where the machine is free."""
 
-    async def work(lab: Lab) -> list[tuple[int, float]]:
+    async def work(lab: IsolatedNetwork) -> list[tuple[int, float]]:
         return await sent(lab, 300, every_s=0.0005, all_come=True)
 
     arrived = with_lab(work)
@@ -142,14 +144,14 @@ def test_packets_pass_in_order_and_soon(with_lab: WithLab) -> None:
 def test_a_cut_lets_no_packet_through_and_ends_by_itself(with_lab: WithLab) -> None:
     """From the call's return on not one packet arrives, until the layer's time is over; then traffic flows again by itself."""
 
-    async def work(lab: Lab) -> tuple[int, int, PacketCounts, dict[str, Any], int]:
+    async def work(lab: IsolatedNetwork) -> tuple[int, int, PacketCounts, dict[str, Any], int]:
         await lab.change(shape(cut=True, lasting="1500ms"))
         during = len(await sent(lab, 100, every_s=0.001))
         other_way = len(await sent(lab, 5, sender="b", receiver="a", all_come=True))
         counted = await counts(lab)
         await asyncio.sleep(1.5)
         after = len(await sent(lab, 20, all_come=True))
-        return during, other_way, counted, await lab.in_force(), after
+        return during, other_way, counted, await lab.layer_counts(), after
 
     during, other_way, counted, in_force, after = with_lab(work)
     assert (during, other_way, after) == (0, 5, 20)
@@ -160,7 +162,7 @@ def test_a_cut_lets_no_packet_through_and_ends_by_itself(with_lab: WithLab) -> N
 def test_a_delay_is_as_long_as_was_asked_for(with_lab: WithLab) -> None:
     """No packet comes early, and those that found the machine free come within a millisecond of their time."""
 
-    async def work(lab: Lab) -> list[tuple[int, float]]:
+    async def work(lab: IsolatedNetwork) -> list[tuple[int, float]]:
         await lab.change(shape(delay=Duration.parse("25ms")))
         return await sent(lab, 200, every_s=0.002, all_come=True)
 
@@ -172,7 +174,7 @@ def test_a_delay_is_as_long_as_was_asked_for(with_lab: WithLab) -> None:
 def test_the_same_seed_loses_the_same_packets(with_lab: WithLab) -> None:
     """Two labs whose packets are the same lose the same of them; another seed loses others."""
 
-    async def lost(lab: Lab, seed: int) -> set[int]:
+    async def lost(lab: IsolatedNetwork, seed: int) -> set[int]:
         await lab.change(shape(loss=Ratio(0.3), loss_burst=3, seed=seed, only="udp"))
         return set(range(200)) - {number for number, _ in await sent(lab, 200, counted=True)}
 
@@ -185,7 +187,7 @@ def test_the_same_seed_loses_the_same_packets(with_lab: WithLab) -> None:
 def test_spoilt_packets_are_thrown_away_by_the_receiver(with_lab: WithLab) -> None:
     """A flipped bit is found by the checksums: what is corrupted does not arrive, and is counted as corrupted, not dropped."""
 
-    async def work(lab: Lab) -> tuple[int, PacketCounts]:
+    async def work(lab: IsolatedNetwork) -> tuple[int, PacketCounts]:
         await lab.change(shape(corrupt=Ratio(0.5), seed=1))
         return len(await sent(lab, 200, size=200, counted=True)), await counts(lab)
 
@@ -199,7 +201,7 @@ def test_spoilt_packets_are_thrown_away_by_the_receiver(with_lab: WithLab) -> No
 def test_packets_come_twice_or_overtake(with_lab: WithLab) -> None:
     """Duplicates arrive twice, and what is reordered arrives before what was sent earlier."""
 
-    async def work(lab: Lab) -> tuple[list[tuple[int, float]], list[tuple[int, float]], PacketCounts]:
+    async def work(lab: IsolatedNetwork) -> tuple[list[tuple[int, float]], list[tuple[int, float]], PacketCounts]:
         await lab.change(shape(duplicate=Ratio(0.2), seed=1))
         twice = await sent(lab, 100, counted=True)
         await lab.change(shape(delay=Duration.parse("20ms"), reorder=Ratio(0.2), seed=1))
@@ -219,7 +221,7 @@ def test_packets_come_twice_or_overtake(with_lab: WithLab) -> None:
 def test_a_jitter_can_keep_the_order(with_lab: WithLab) -> None:
     """As in one queue: packets are late by different times, and the receiver gets them as they were sent."""
 
-    async def work(lab: Lab) -> list[list[tuple[int, float]]]:
+    async def work(lab: IsolatedNetwork) -> list[list[tuple[int, float]]]:
         arrived = []
         for in_order in (True, False):
             await lab.change(shape(delay=Duration.parse("20ms"), jitter=Duration.parse("15ms"), in_order=in_order, seed=1))
@@ -234,7 +236,7 @@ def test_a_jitter_can_keep_the_order(with_lab: WithLab) -> None:
 def test_a_rate_limits_what_passes(with_new_lab: WithLab) -> None:
     """No more bits pass in a second than were asked for, and what would queue for too long is dropped."""
 
-    async def work(lab: Lab) -> tuple[list[tuple[int, float]], PacketCounts]:
+    async def work(lab: IsolatedNetwork) -> tuple[list[tuple[int, float]], PacketCounts]:
         await lab.change(shape(rate=4_000_000))
         return await sent(lab, 300, size=972, counted=True), await counts(lab)  # 1000 bytes with the headers: 2 ms each
 
@@ -247,7 +249,7 @@ def test_a_rate_limits_what_passes(with_new_lab: WithLab) -> None:
 def test_layers_add_up_and_are_lifted_one_by_one(with_lab: WithLab) -> None:
     """Each has its own name; with one lifted, the other goes on."""
 
-    async def work(lab: Lab) -> list[float]:
+    async def work(lab: IsolatedNetwork) -> list[float]:
         await lab.change(shape(delay=Duration.parse("20ms"), layer="x"))
         await lab.change(shape(delay=Duration.parse("10ms"), layer="y"))
         times = [await soonest(lab)]
@@ -266,13 +268,13 @@ def test_layers_add_up_and_are_lifted_one_by_one(with_lab: WithLab) -> None:
 def test_only_some_packets_can_be_meant(with_new_lab: WithLab) -> None:
     """With UDP blocked, TCP still connects."""
 
-    async def work(lab: Lab) -> int:
+    async def work(lab: IsolatedNetwork) -> int:
         await lab.change(shape("a", "b", cut=True, only="udp"))
         await lab.change(shape("b", "a", cut=True, only="udp"))
-        listener = await lab.door("b")
+        listener = await lab.open_socket("b")
         listener.bind((lab.addresses["b"], PORT))
         listener.listen()
-        caller = await lab.door("a")
+        caller = await lab.open_socket("a")
         await asyncio.wait_for(asyncio.get_running_loop().sock_connect(caller, (lab.addresses["b"], PORT)), 2)
         caller.close()
         listener.close()
@@ -284,7 +286,7 @@ def test_only_some_packets_can_be_meant(with_new_lab: WithLab) -> None:
 def test_dns_alone_can_be_lost(with_lab: WithLab) -> None:
     """What goes to port 53 is lost, other datagrams pass. Any user may listen there: it is the members' own network."""
 
-    async def work(lab: Lab) -> tuple[int, int, int]:
+    async def work(lab: IsolatedNetwork) -> tuple[int, int, int]:
         before = len(await sent(lab, 10, port=53, all_come=True))
         await lab.change(shape(cut=True, only="dns"))
         return before, len(await sent(lab, 10, port=53)), len(await sent(lab, 10, all_come=True))
@@ -295,10 +297,10 @@ def test_dns_alone_can_be_lost(with_lab: WithLab) -> None:
 def test_what_observes_does_not_pass_the_switch(with_new_lab: WithLab) -> None:
     """A member that is cut off in both directions from everybody is still reached, by its address and by its name."""
 
-    async def work(lab: Lab) -> bytes:
+    async def work(lab: IsolatedNetwork) -> bytes:
         for one in ("a", "b", "c"):
             await lab.change(shape(one, *({"a", "b", "c"} - {one}), cut=True))
-        server = await lab.door("b")
+        server = await lab.open_socket("b")
         server.bind(("0.0.0.0", PORT))
         server.listen()
         heard = b""
@@ -323,8 +325,8 @@ def test_a_program_inside_knows_members_by_name_and_nothing_else(with_lab: WithL
         "try: socket.create_connection(('192.0.2.1', 80), 1)\nexcept OSError as e: print(e.errno)"
     )
 
-    async def work(lab: Lab) -> str:
-        async with lab.way_in("b") as way:
+    async def work(lab: IsolatedNetwork) -> str:
+        async with lab.launch_prefix("b") as way:
             process = await asyncio.create_subprocess_exec(
                 *way.words,
                 sys.executable,
@@ -348,9 +350,9 @@ def test_a_program_inside_knows_members_by_name_and_nothing_else(with_lab: WithL
 def test_a_program_that_cannot_be_started_is_told(with_lab: WithLab) -> None:
     """Whoever starts something inside hears why it was not started."""
 
-    async def work(lab: Lab) -> None:
+    async def work(lab: IsolatedNetwork) -> None:
         with pytest.raises(EnvironmentProblem, match=r"cannot start a program in the network of a: .*No such file"):
-            async with lab.way_in("a") as way:
+            async with lab.launch_prefix("a") as way:
                 process = await asyncio.create_subprocess_exec(*way.words, "/nowhere", "nowhere", pass_fds=way.descriptors)
         await process.wait()
 
@@ -360,7 +362,7 @@ def test_a_program_that_cannot_be_started_is_told(with_lab: WithLab) -> None:
 def test_nonsense_is_refused_and_harms_nobody(with_lab: WithLab) -> None:
     """Unknown members, torn messages and callers that hang up change nothing, and others are answered as before."""
 
-    async def work(lab: Lab) -> None:
+    async def work(lab: IsolatedNetwork) -> None:
         with pytest.raises(EnvironmentProblem, match="there is no member 'z'"):
             await lab.change(shape("a", "z", cut=True))
         with pytest.raises(EnvironmentProblem, match="there is no member 'z'"):
@@ -370,7 +372,7 @@ def test_nonsense_is_refused_and_harms_nobody(with_lab: WithLab) -> None:
                 stranger.connect(str(lab.control))
                 if data:
                     stranger.send(data)
-        assert await lab.in_force() == {}
+        assert await lab.layer_counts() == {}
 
     with_lab(work)
 
@@ -378,11 +380,11 @@ def test_nonsense_is_refused_and_harms_nobody(with_lab: WithLab) -> None:
 def test_a_caller_who_says_nothing_holds_nothing_up(with_lab: WithLab) -> None:
     """Others are answered and packets pass while somebody calls and hangs; the longest silent of too many is hung up on."""
 
-    async def work(lab: Lab) -> tuple[int, bytes]:
+    async def work(lab: IsolatedNetwork) -> tuple[int, bytes]:
         silent = [socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET) for _ in range(300)]
         for one in silent:
             one.connect(str(lab.control))
-            await lab.in_force()
+            await lab.layer_counts()
         arrived = len(await sent(lab, 20, all_come=True))
         silent[0].settimeout(2)
         hung_up = silent[0].recv(100)
@@ -396,12 +398,12 @@ def test_a_caller_who_says_nothing_holds_nothing_up(with_lab: WithLab) -> None:
 def test_labs_do_not_meet(with_new_lab: WithLab) -> None:
     """Two labs at once have segments of their own, and nothing passes from one to the other."""
 
-    async def inner(first: Lab) -> None:
+    async def inner(first: IsolatedNetwork) -> None:
         loop = asyncio.get_running_loop()
 
-        async def work(second: Lab) -> tuple[int, int]:
+        async def work(second: IsolatedNetwork) -> tuple[int, int]:
             assert first.addresses["a"] != second.addresses["a"]
-            stranger = await first.door("a")
+            stranger = await first.open_socket("a")
             with pytest.raises(OSError):  # unreachable, by whatever name
                 await asyncio.wait_for(loop.sock_connect(stranger, (second.addresses["b"], PORT)), 1)
             stranger.close()
@@ -434,9 +436,9 @@ def test_a_trial_ends_with_whoever_asked_for_it(tmp_path: Path) -> None:
     with subprocess.Popen([sys.executable, "-P", "-c", ASKS, str(folder)], stdout=subprocess.PIPE, text=True) as asker:
         assert asker.stdout is not None
         keeper = int(asker.stdout.readline())
-        assert stat_of(keeper) is not None
+        assert read_process_stat(keeper) is not None
         asker.kill()
     until = time.monotonic() + 20
-    while folder.exists() or (stat_of(keeper) or "Z")[0] != "Z":
+    while folder.exists() or (read_process_stat(keeper) or "Z")[0] != "Z":
         assert time.monotonic() < until, f"left: {folder}, process {keeper}"
         time.sleep(0.02)

@@ -17,9 +17,9 @@ from traces import Traces
 from virtual_runs import described
 
 from meshkit_chaos.clock import SystemClock, ulid
-from meshkit_chaos.environments import permission, processes
+from meshkit_chaos.environments import command_allowlist, processes
 from meshkit_chaos.environments.kinds.process.environment import ProcessEnvironment
-from meshkit_chaos.environments.kinds.process.users import lacking_to_switch
+from meshkit_chaos.environments.kinds.process.users import user_switch_unavailable_reason
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.faults import SWITCH, Kill, LinkPolicy, MemberState, Shape, Start, Unshape
 from meshkit_chaos.plan import capabilities_of
@@ -62,8 +62,8 @@ def in_network(folder: Path) -> InNetwork:
 
 def deployed(folder: Path, work: Callable[[ProcessEnvironment], Awaitable[T]], text: str = SERVERS) -> T:
     """As the fixture does it, with another document."""
-    environment = ProcessEnvironment.planned(
-        folder, described(text), environment_id="servers", marker=ulid(SystemClock()), given={}
+    environment = ProcessEnvironment.prepare(
+        folder, described(text), environment_id="servers", marker=ulid(SystemClock()), overrides={}
     )
 
     async def whole() -> T:
@@ -98,8 +98,8 @@ def test_without_a_network_links_cannot_be_shaped(tmp_path: Path, monkeypatch: p
     text = "version: 1\nname: s\nkind: process\nmembers: {count: 2, name: 'node-${index}'}\ncommand: [sleep, '60']\n"
 
     async def work() -> None:
-        environment = ProcessEnvironment.planned(
-            tmp_path / "e", described(text), environment_id="s", marker=ulid(SystemClock()), given={}
+        environment = ProcessEnvironment.prepare(
+            tmp_path / "e", described(text), environment_id="s", marker=ulid(SystemClock()), overrides={}
         )
         try:
             await environment.deploy()
@@ -145,7 +145,7 @@ def test_a_layer_outlives_a_restart_of_its_member(in_network: InNetwork) -> None
     in_network(work)
 
 
-@pytest.mark.skipif(bool(lacking_to_switch()), reason="only root starts others")
+@pytest.mark.skipif(bool(user_switch_unavailable_reason()), reason="only root starts others")
 def test_who_is_in_a_network_may_run_as_another_user(folder: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """The way there needs root, and the program at its end is the user's."""
     text = SERVERS.replace('command: [sleep, "300"]', 'command: [sleep, "300"], user: daemon')
@@ -192,7 +192,7 @@ def test_checks_reach_a_member_that_is_cut_off(in_network: InNetwork) -> None:
             await environment.pull(cut)
         command = CommandCheck(argv=(sys.executable, "-c", "import socket; socket.create_connection(('node-2', 20001), 1)"))
         others = CommandCheck(argv=(sys.executable, "-c", "import socket; socket.create_connection(('node-1', 20000), 1)"))
-        environment.allow(permission.Allowed({command.argv, others.argv}))
+        environment.allow(command_allowlist.Allowlist({command.argv, others.argv}))
         url = "http://${member.host}:${member.port.http}/"
         assert (await environment.check("node-2", HttpCheck(url=url), WITHIN)).ok
         assert (await environment.check("node-2", TcpCheck(address="${member.host}:${member.port.http}"), WITHIN)).ok
@@ -275,8 +275,8 @@ def test_a_network_that_cannot_be_made_is_told_and_leaves_nothing(folder: Path, 
     """Deployment fails with what the switch's process said."""
     monkeypatch.setenv("PYTHONPATH", "/nowhere")
     monkeypatch.setattr(sys, "executable", "/bin/false")
-    environment = ProcessEnvironment.planned(
-        folder, described(SERVERS), environment_id="servers", marker=ulid(SystemClock()), given={}
+    environment = ProcessEnvironment.prepare(
+        folder, described(SERVERS), environment_id="servers", marker=ulid(SystemClock()), overrides={}
     )
 
     async def work() -> tuple[str, ...]:

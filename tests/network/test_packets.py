@@ -9,20 +9,20 @@ from hypothesis import given
 from hypothesis import strategies as st
 from wire import packet
 
-from meshkit_chaos.network.addresses import MOST, addresses, hosts_file, packed
-from meshkit_chaos.network.packets import applies, destination, goes_to_many, with_flipped_bit
+from meshkit_chaos.network.addresses import MAX_MEMBERS, assign_addresses, hosts_file, pack_address
+from meshkit_chaos.network.packets import destination, is_multicast_or_broadcast, matches_selector, with_flipped_bit
 
 
 @given(st.binary(max_size=80), st.sampled_from(["all", "udp", "tcp", "dns"]))
 def test_no_bytes_confuse_the_reader(data: bytes, only: str) -> None:
     """Whatever comes out of a device is a packet of some kind, or of none."""
     assert len(destination(data)) in {0, 4}
-    assert isinstance(applies(only, data), bool)  # type: ignore[arg-type]  # one of the four that there are
+    assert isinstance(matches_selector(only, data), bool)  # type: ignore[arg-type]  # one of the four that there are
 
 
 def test_a_destination_is_read() -> None:
     """The address that a packet goes to, and none for what is not IPv4."""
-    assert destination(packet(to="10.1.2.9")) == packed("10.1.2.9")
+    assert destination(packet(to="10.1.2.9")) == pack_address("10.1.2.9")
     assert destination(b"\x60" + packet()[1:]) == b""
     assert destination(packet()[:19]) == b""
 
@@ -32,14 +32,14 @@ def test_a_destination_is_read() -> None:
 )
 def test_who_is_meant_by_many(address: str, many: bool) -> None:
     """Multicast and the segment's broadcast go to everybody else."""
-    assert goes_to_many(packed(address)) is many
+    assert is_multicast_or_broadcast(pack_address(address)) is many
 
 
 def test_a_later_fragment_is_no_dns() -> None:
     """The ports stand in the first fragment only: bytes of a later one are never taken for them."""
     first, later = packet(ports=(53, 4000), fragment=0x2000), packet(ports=(53, 4000), fragment=0x2001)
-    assert applies("dns", first)
-    assert not applies("dns", later)
+    assert matches_selector("dns", first)
+    assert not matches_selector("dns", later)
 
 
 @given(st.binary(min_size=1, max_size=60), st.data())
@@ -52,19 +52,19 @@ def test_a_bit_flipped_twice_is_as_before(data: bytes, draw: st.DataObject) -> N
 @given(st.text(min_size=1, max_size=30))
 def test_a_lab_has_a_private_segment(marker: str) -> None:
     """Addresses are private, different and of one segment, and the same for the same marker."""
-    names = [f"m-{number}" for number in range(MOST)]
-    found = addresses(marker, names)
-    assert found == addresses(marker, names)
-    assert len(set(found.values())) == MOST
+    names = [f"m-{number}" for number in range(MAX_MEMBERS)]
+    found = assign_addresses(marker, names)
+    assert found == assign_addresses(marker, names)
+    assert len(set(found.values())) == MAX_MEMBERS
     assert len({ipaddress.ip_network(f"{address}/24", strict=False) for address in found.values()}) == 1
     assert all(ipaddress.ip_address(address).is_private for address in found.values())
-    assert not any(goes_to_many(packed(address)) for address in found.values())
+    assert not any(is_multicast_or_broadcast(pack_address(address)) for address in found.values())
 
 
 def test_too_many_members_are_refused(golden) -> None:
     """A segment holds so many and no more."""
     with pytest.raises(ValueError) as raised:
-        addresses("m", [str(number) for number in range(251)])
+        assign_addresses("m", [str(number) for number in range(251)])
     assert str(raised.value) == golden
 
 

@@ -9,7 +9,7 @@ import pytest
 from wire import MS, S, drawing, packet, runs_of, treated
 
 from meshkit_chaos.faults import LinkPolicy
-from meshkit_chaos.network.treatment import LONGEST_QUEUE_NS, Tally, Treatment
+from meshkit_chaos.network.link_impairment import LONGEST_QUEUE_NS, LinkImpairment, PacketCounter
 from meshkit_chaos.slo import Duration, Ratio
 
 SIGMAS = 5
@@ -23,7 +23,7 @@ def near(seen: int, of: int, share: float) -> bool:
 def test_a_link_without_a_policy_does_nothing() -> None:
     """Whatever comes in arrives at once, as it was."""
     one = packet()
-    assert Treatment(LinkPolicy(), drawing(1), Tally()).treat(one, 7) == [(7, one)]
+    assert LinkImpairment(LinkPolicy(), drawing(1), PacketCounter()).process(one, 7) == [(7, one)]
 
 
 def test_a_cut_lets_nothing_through() -> None:
@@ -44,8 +44,8 @@ def test_independent_loss_is_as_much_as_was_asked_for(share: float) -> None:
 @pytest.mark.parametrize(("share", "burst"), [(0.01, 5), (0.1, 3), (0.3, 10), (0.5, 2)])
 def test_loss_in_bursts_has_both_the_share_and_the_length(share: float, burst: float) -> None:
     """Gilbert's model keeps the share of loss, and a burst is as long in the mean as was asked for."""
-    treatment = Treatment(LinkPolicy(loss=Ratio(share), loss_burst=burst), drawing("bursts"), Tally())
-    lost = [not treatment.treat(packet(), number) for number in range(200_000)]
+    treatment = LinkImpairment(LinkPolicy(loss=Ratio(share), loss_burst=burst), drawing("bursts"), PacketCounter())
+    lost = [not treatment.process(packet(), number) for number in range(200_000)]
     bursts = runs_of(lost)
     assert statistics.mean(bursts) == pytest.approx(burst, rel=0.1)
     assert sum(lost) / len(lost) == pytest.approx(share, rel=0.1)
@@ -96,11 +96,11 @@ def test_reordered_packets_overtake_the_delayed() -> None:
 
 def test_corruption_flips_one_bit() -> None:
     """A corrupted packet differs in one bit and is as long as before."""
-    treatment = Treatment(LinkPolicy(corrupt=Ratio(1.0)), drawing("bits"), Tally())
+    treatment = LinkImpairment(LinkPolicy(corrupt=Ratio(1.0)), drawing("bits"), PacketCounter())
     one = packet(size=60)
     places = set()
     for _ in range(20_000):
-        ((_, spoilt),) = treatment.treat(one, 0)
+        ((_, spoilt),) = treatment.process(one, 0)
         assert len(spoilt) == len(one)
         different = int.from_bytes(one, "big") ^ int.from_bytes(spoilt, "big")
         assert different.bit_count() == 1
@@ -148,8 +148,8 @@ def test_a_policy_is_only_for_the_packets_it_names(only: str, hit: str) -> None:
         "dns-tcp": packet(protocol=6, ports=(53, 40_000)),
     }
     for kind, one in kinds.items():
-        tally = Tally()
-        arrived = Treatment(LinkPolicy(cut=True, only=only), drawing(0), tally).treat(one, 0)  # type: ignore[arg-type]  # one of the four that there are
+        tally = PacketCounter()
+        arrived = LinkImpairment(LinkPolicy(cut=True, only=only), drawing(0), tally).process(one, 0)  # type: ignore[arg-type]  # one of the four that there are
         assert bool(arrived) is (kind not in hit.split()), kind
         assert tally.seen == (0 if arrived else 1)
 

@@ -12,7 +12,7 @@ import pytest
 from virtual_runs import described
 
 from meshkit_chaos.clock import SystemClock, ulid
-from meshkit_chaos.environments import permission
+from meshkit_chaos.environments import command_allowlist
 from meshkit_chaos.environments.kinds.process.environment import ProcessEnvironment
 from meshkit_chaos.faults import CATALOGUE, Aim, Fault, ParameterValue
 from meshkit_chaos.slo import CommandCheck, Duration, HttpCheck, TcpCheck
@@ -69,8 +69,8 @@ def aimed(fault: Fault, target: str, parameters: dict[str, ParameterValue]) -> A
 
 def cut_off(folder: Path, kind: str, target: str, parameters: dict[str, ParameterValue]) -> set[Way]:
     """Inject the fault, and give who no longer gets through to whom."""
-    environment = ProcessEnvironment.planned(
-        folder, described(MESH), environment_id="listeners", marker=ulid(SystemClock()), given={}
+    environment = ProcessEnvironment.prepare(
+        folder, described(MESH), environment_id="listeners", marker=ulid(SystemClock()), overrides={}
     )
     fault = CATALOGUE[kind]
     aim = aimed(fault, target, parameters)
@@ -80,7 +80,7 @@ def cut_off(folder: Path, kind: str, target: str, parameters: dict[str, Paramete
             caller, other, port = way
             values = {spec.name: spec.values for spec in environment.state.members}
             words = (sys.executable, "-I", "-S", "-c", CONNECT, other, values[other][f"member.port.{port}"])
-            environment.allow(permission.Allowed({words}))
+            environment.allow(command_allowlist.Allowlist({words}))
             return (await environment.check(caller, CommandCheck(argv=words), Duration.parse("10s"))).ok
 
         asked = tuple(ways)
@@ -137,13 +137,13 @@ def test_the_bridge_is_who_was_named(folder: Path) -> None:
 
 def test_a_probe_from_a_clients_place_sees_what_clients_see(folder: Path) -> None:
     """With the links to clients cut, HTTP, TCP and commands find the member from inside, and not from where the client is."""
-    environment = ProcessEnvironment.planned(
-        folder, described(MESH), environment_id="listeners", marker=ulid(SystemClock()), given={}
+    environment = ProcessEnvironment.prepare(
+        folder, described(MESH), environment_id="listeners", marker=ulid(SystemClock()), overrides={}
     )
     cut = CATALOGUE["partition"]
     aim = aimed(cut, "node-1", {"links": "clients"})
     connect = CommandCheck(argv=(sys.executable, "-I", "-S", "-c", CONNECT, "${member.host}", "${member.port.client}"))
-    environment.allow(permission.Allowed({connect.argv}))
+    environment.allow(command_allowlist.Allowlist({connect.argv}))
     checks = (TcpCheck(address="${member.host}:${member.port.client}"), HttpCheck(url=URL, status=(204,)), connect)
 
     async def seen(member: str) -> list[tuple[bool, bool]]:

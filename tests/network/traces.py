@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
-from meshkit_chaos.environments.processes import find_marked, stat_of
+from meshkit_chaos.environments.processes import find_marked, read_process_stat
 from meshkit_chaos.network.namespaces import DEVICE
 
 WITHIN_S = 5.0
@@ -49,7 +49,7 @@ class Traces:
     def _left(self) -> list[str]:
         processes = [f"process {process.pid} ({process.member})" for process in find_marked(self.marker)]
         everyone = (int(entry.name) for entry in Path("/proc").iterdir() if entry.name.isdecimal())
-        older = [pid for pid in everyone if (stat := stat_of(pid)) is not None and stat[1] <= self.newest]
+        older = [pid for pid in everyone if (stat := read_process_stat(pid)) is not None and stat[1] <= self.newest]
         return processes + [f"{name} in {pid}" for pid in older for name in _namespaces(pid) if name in self.namespaces]
 
 

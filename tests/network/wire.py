@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterable
 from functools import cache
 
 from meshkit_chaos.faults import LinkPolicy
-from meshkit_chaos.network.treatment import Tally, Treatment
+from meshkit_chaos.network.link_impairment import LinkImpairment, PacketCounter
 
 MS = 10**6
 S = 10**9
@@ -29,12 +29,12 @@ def drawing(seed: object) -> Callable[[], float]:
     return random.Random(str(seed)).random
 
 
-def treated(policy: LinkPolicy, *, every: int = MS, count: int = 10_000, size: int = 100) -> tuple[list[int], Tally]:
+def treated(policy: LinkPolicy, *, every: int = MS, count: int = 10_000, size: int = 100) -> tuple[list[int], PacketCounter]:
     """Send so many packets at equal distances; give by how much each that arrives was late, and the tally."""
-    tally = Tally()
-    treatment = Treatment(policy, drawing(policy.seed), tally)
+    tally = PacketCounter()
+    treatment = LinkImpairment(policy, drawing(policy.seed), tally)
     one = packet(size=size)
-    late = [at - number * every for number in range(count) for at, _ in treatment.treat(one, number * every)]
+    late = [at - number * every for number in range(count) for at, _ in treatment.process(one, number * every)]
     return late, tally
 
 

@@ -16,7 +16,7 @@ from typing import Any
 import pytest
 
 from meshkit_chaos.authoring.packs import pack_named
-from meshkit_chaos.environments.kinds.process.resolving import free_ports
+from meshkit_chaos.environments.kinds.process.member_specs import free_ports
 
 ANSWERS = Path(__file__).parent / "meshkit_answers"
 NODES = 3

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-for room in ("lab", "deliver", "cli", "history", "run"):
+for room in ("lab", "notify", "cli", "history", "run"):
     sys.path.insert(0, str(Path(__file__).parents[1] / room))
 
 

@@ -17,7 +17,7 @@ from typing import Any
 from shipped import parsed
 
 from meshkit_chaos.cli.app import run
-from meshkit_chaos.environments.processes import stat_of
+from meshkit_chaos.environments.processes import read_process_stat
 
 INTERRUPTED_S, TERMINATED_S = 7.5, 2.5
 SHELL = ("bash", "--noprofile", "--norc", "-eo", "pipefail")
@@ -80,6 +80,6 @@ def children_of(pid: int) -> list[int]:
         if entry.name.isdecimal():
             with contextlib.suppress(OSError, IndexError, ValueError):
                 fields = (entry / "stat").read_text().rpartition(")")[2].split()
-                if int(fields[1]) == pid and stat_of(int(entry.name)) is not None:
+                if int(fields[1]) == pid and read_process_stat(int(entry.name)) is not None:
                     found.append(int(entry.name))
     return found

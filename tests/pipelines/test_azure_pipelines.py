@@ -16,7 +16,7 @@ from fake_github import FakeGitHub
 from served import served
 
 from meshkit_chaos.campaign.results import read_results
-from meshkit_chaos.dashboard.shared.paths import run as run_page
+from meshkit_chaos.dashboard.shared.paths import run_page
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(1500)]
 

@@ -15,7 +15,7 @@ from lab_runs import Corner, wait_for
 
 from meshkit_chaos.campaign.results import read_results
 from meshkit_chaos.journal import events as ev
-from meshkit_chaos.journal.store import read_lines
+from meshkit_chaos.journal.store import parse_lines
 from stopping import stop_command
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(300)]
@@ -69,7 +69,7 @@ def running_into_a_fault(corner: Corner) -> subprocess.Popen[bytes]:
     journals = corner.folder / "chaos-results" / "runs"
 
     def injected() -> bool:
-        entries = [entry for path in journals.glob("*/*/journal.jsonl") for entry in read_lines(path.read_bytes())[0]]
+        entries = [entry for path in journals.glob("*/*/journal.jsonl") for entry in parse_lines(path.read_bytes())[0]]
         assert process.poll() is None, (corner.folder / "said.txt").read_text()
         return any(isinstance(entry.event, ev.FaultInjected) for entry in entries)
 

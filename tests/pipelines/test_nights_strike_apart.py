@@ -13,7 +13,7 @@ from shipped import ROOT, parsed
 
 from meshkit_chaos.campaign.results import read_results
 from meshkit_chaos.cli.app import run
-from meshkit_chaos.plan import drawn_moment, seed_of_night
+from meshkit_chaos.plan import seed_of_night, seeded_injection_offset
 from meshkit_chaos.slo import Duration
 
 SIMULATED = "src/meshkit_chaos/starter/simulated-mesh.yaml"
@@ -53,7 +53,7 @@ def test_each_night_strikes_at_moments_of_its_own(own_state: Path, platform: str
     name = "GITHUB_RUN_NUMBER" if platform == "github" else "NIGHT"
     struck = [moments(step, own_state / number, number, name) for number in ("7", "8")]
     window = Duration.parse("10s")
-    assert struck == [[drawn_moment(window, seed=seed_of_night(night)).ns] for night in (7, 8)]
+    assert struck == [[seeded_injection_offset(window, seed=seed_of_night(night)).ns] for night in (7, 8)]
 
 
 def test_azures_nightly_counts_its_nights() -> None:

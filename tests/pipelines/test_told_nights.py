@@ -23,7 +23,7 @@ from shipped import parsed
 
 from meshkit_chaos.campaign.results import read_results
 from meshkit_chaos.cli.app import run
-from meshkit_chaos.dashboard.shared.paths import run as run_page
+from meshkit_chaos.dashboard.shared.paths import run_page
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(1500)]
 SCENARIOS = "src/meshkit_chaos/demo/chaos-scenarios.yaml"

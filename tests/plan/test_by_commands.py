@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from meshkit_chaos.scenario.kinds.attached.grammar import LeversText
-from meshkit_chaos.scenario.kinds.attached.kind import BY_COMMANDS
+from meshkit_chaos.scenario.kinds.attached.kind import COMMAND_LEVERS
 
 
 def test_a_hint_names_levers_that_can_be_written() -> None:
     """Plans do not read the grammar, which takes long to build; they know its keys all the same."""
-    assert set(LeversText.model_fields) == BY_COMMANDS
+    assert set(LeversText.model_fields) == COMMAND_LEVERS

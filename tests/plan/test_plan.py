@@ -11,6 +11,7 @@ from hypothesis import strategies as st
 from virtual_runs import ENVIRONMENT, INDICATORS, SECOND, described, document, plan_for, plan_of, read_file, scenario_text
 
 from meshkit_chaos.errors import CannotRun
+from meshkit_chaos.json_codec import encode
 from meshkit_chaos.plan import (
     Capabilities,
     HoldNode,
@@ -19,10 +20,10 @@ from meshkit_chaos.plan import (
     RevertNode,
     blast_limit,
     capabilities_of,
+    choose_targets,
     compile_steps,
-    draw,
     make_plan,
-    wanted,
+    requested_target_count,
 )
 from meshkit_chaos.scenario.model import (
     BlastRadius,
@@ -36,7 +37,6 @@ from meshkit_chaos.scenario.model import (
     WaitStep,
 )
 from meshkit_chaos.slo import Duration, Ratio
-from meshkit_chaos.slo.codec import encode
 
 NAMES = st.sampled_from([f"node-{number}" for number in range(1, 13)])
 
@@ -203,24 +203,24 @@ def test_metrics_without_an_address_are_refused(golden) -> None:
 @given(st.lists(NAMES, min_size=1, max_size=12, unique=True), st.integers(0, 12), st.integers(0, 2**63 - 1))
 def test_a_draw_takes_so_many_of_the_candidates(candidates: list[str], count: int, seed: int) -> None:
     """A draw gives as many as are wanted, in their declared order, and the same for the same seed and node."""
-    drawn = draw(tuple(candidates), count=count, seed=seed, node="it")
+    drawn = choose_targets(tuple(candidates), count=count, seed=seed, node="it")
     assert len(drawn) == min(count, len(candidates))
     assert list(drawn) == [name for name in candidates if name in drawn]
-    assert drawn == draw(tuple(candidates), count=count, seed=seed, node="it")
+    assert drawn == choose_targets(tuple(candidates), count=count, seed=seed, node="it")
 
 
 @given(st.permutations([f"node-{number}" for number in range(1, 8)]), st.integers(0, 1000))
 def test_a_draw_does_not_depend_on_the_order(candidates: list[str], seed: int) -> None:
     """Who is drawn is decided by the names and the seed alone."""
-    assert set(draw(tuple(candidates), count=3, seed=seed, node="it")) == set(
-        draw(tuple(sorted(candidates)), count=3, seed=seed, node="it")
+    assert set(choose_targets(tuple(candidates), count=3, seed=seed, node="it")) == set(
+        choose_targets(tuple(sorted(candidates)), count=3, seed=seed, node="it")
     )
 
 
 def test_seeds_reach_every_member() -> None:
     """Over many seeds each member is drawn: none is spared by the way of drawing."""
     members = ("node-1", "node-2", "node-3")
-    assert {draw(members, count=1, seed=seed, node="it")[0] for seed in range(50)} == set(members)
+    assert {choose_targets(members, count=1, seed=seed, node="it")[0] for seed in range(50)} == set(members)
 
 
 @pytest.mark.parametrize(
@@ -239,7 +239,7 @@ def test_seeds_reach_every_member() -> None:
 )
 def test_a_share_is_rounded_up(share: float, of: int, expected: int) -> None:
     """A share of the candidates is rounded up, and not by an error of floating point."""
-    assert wanted(Target(share=Ratio(share)), of) == expected
+    assert requested_target_count(Target(share=Ratio(share)), of) == expected
 
 
 @pytest.mark.parametrize(

@@ -10,6 +10,7 @@ from hypothesis import strategies as st
 from virtual_runs import ENVIRONMENT, SECOND, described, document, plan_of, read_file, scenario_text
 
 from meshkit_chaos.errors import CannotRun
+from meshkit_chaos.json_codec import decode, encode
 from meshkit_chaos.plan import (
     AdjustNode,
     HoldNode,
@@ -17,12 +18,11 @@ from meshkit_chaos.plan import (
     Plan,
     RevertNode,
     capabilities_of,
-    drawn_span,
     make_plan,
+    seeded_jitter,
     step_of,
 )
 from meshkit_chaos.slo import Duration
-from meshkit_chaos.slo.codec import decode, encode
 
 OPTIONAL = "[{converge: one-leader, within: 5s, disturbance: optional}]"
 
@@ -89,10 +89,10 @@ def test_a_ramp_is_spelled_out() -> None:
 @given(st.integers(0, 2**32), st.integers(1, 3000))
 def test_jitter_stays_within_what_it_may_be(seed: int, most: int) -> None:
     """A drawn span is never negative and never more than the jitter, and whole milliseconds."""
-    span = drawn_span(Duration(most * 10**6), seed=seed, node="x")
+    span = seeded_jitter(Duration(most * 10**6), seed=seed, node="x")
     assert 0 <= span.ns <= most * 10**6
     assert span.ns % 10**6 == 0
-    assert drawn_span(Duration(0), seed=seed, node="x") == Duration(0)
+    assert seeded_jitter(Duration(0), seed=seed, node="x") == Duration(0)
 
 
 def test_jitter_is_in_the_plan() -> None:

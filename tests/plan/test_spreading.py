@@ -9,9 +9,9 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from virtual_runs import ENVIRONMENT, SECOND, document, plan_of, scenario_text
 
-from meshkit_chaos.plan import drawn_moment, seed_of_night
+from meshkit_chaos.json_codec import to_plain_data
+from meshkit_chaos.plan import seed_of_night, seeded_injection_offset
 from meshkit_chaos.slo import Duration
-from meshkit_chaos.slo.codec import builtins
 from thoroughness import examples
 
 WINDOW = Duration(10 * SECOND)
@@ -31,7 +31,7 @@ def gaps(moments: Sequence[Duration], window: Duration) -> list[int]:
 def test_seeds_in_a_row_cover_the_window(first: int, count: int, window: int) -> None:
     """Whatever the first seed, no stretch without a strike is longer than 1.9 even shares; to a millisecond."""
     spread = Duration(window * _MILLISECOND)
-    moments = [drawn_moment(spread, seed=seed) for seed in range(first, first + count)]
+    moments = [seeded_injection_offset(spread, seed=seed) for seed in range(first, first + count)]
     assert all(0 <= moment.ns < spread.ns for moment in moments)
     assert max(gaps(moments, spread)) <= 1.9 * spread.ns / count + 2 * _MILLISECOND
 
@@ -41,7 +41,7 @@ def test_seeds_in_a_row_cover_the_window(first: int, count: int, window: int) ->
 def test_any_stretch_gets_its_share_of_strikes(first: int, count: int, start: float, length: float) -> None:
     """Of n strikes in a row every part of the window gets its share, give or take a few: they grow as the logarithm does."""
     end = min(1.0, start + length)
-    shares = [drawn_moment(WINDOW, seed=seed).ns / WINDOW.ns for seed in range(first, first + count)]
+    shares = [seeded_injection_offset(WINDOW, seed=seed).ns / WINDOW.ns for seed in range(first, first + count)]
     hits = sum(start <= share < end for share in shares)
     assert abs(hits - count * (end - start)) <= 2 + 0.7 * count.bit_length()
 
@@ -51,7 +51,7 @@ def test_nights_and_their_repeats_cover_the_window(repeats: int) -> None:
     """After any of 30 nights no stretch without a strike is longer than 2.8 even shares; by chance it would be 4 to 6."""
     struck: list[Duration] = []
     for night in range(1, 31):
-        struck += [drawn_moment(WINDOW, seed=seed_of_night(night) + repeat) for repeat in range(repeats)]
+        struck += [seeded_injection_offset(WINDOW, seed=seed_of_night(night) + repeat) for repeat in range(repeats)]
         assert len(set(struck)) == len(struck)
         assert max(gaps(struck, WINDOW)) <= 2.8 * WINDOW.ns / len(struck)
 
@@ -60,7 +60,7 @@ def test_the_seed_alone_decides_when_a_run_strikes() -> None:
     """Another scenario or mesh strikes at the same moment with the same seed, and two seeds at two."""
     other = document(scenario_text(more="spread: 10s").replace("hold: 3s", "hold: 7s"))
     there = plan_of(other, environment=ENVIRONMENT.replace("count: 3", "count: 5"), seed=5)
-    assert plan_of(SPREAD, seed=5).moment == there.moment == drawn_moment(WINDOW, seed=5)
+    assert plan_of(SPREAD, seed=5).moment == there.moment == seeded_injection_offset(WINDOW, seed=5)
     assert plan_of(SPREAD, seed=5).moment != plan_of(SPREAD, seed=6).moment
 
 
@@ -80,4 +80,4 @@ def test_without_a_window_the_plan_is_that_of_before() -> None:
 def test_a_scenario_has_the_window_of_the_defaults_or_its_own(own: str, expected: str) -> None:
     """`spread` may stand in `defaults`; a scenario's own one replaces it, zero too."""
     text = document(scenario_text(more=own)).replace("version: 1\n", "version: 1\ndefaults: {spread: 10s}\n", 1)
-    assert builtins(plan_of(text).scenario)["spread"] == expected
+    assert to_plain_data(plan_of(text).scenario)["spread"] == expected

@@ -102,7 +102,9 @@ def test_the_watchdog_rolls_back_a_plugin_fault(installed):
         Path("chaos-scenarios.yaml").write_text(Path("chaos-scenarios.yaml").read_text().replace("hold: 3s", "hold: 3m"))
         with start("run", "--env", "web", "--out", "out", site=[installed]) as process:
             for event in ("fault.injected", "environment.verified"):
+                deadline = time.monotonic() + 90
                 while not any(event in journal.read_text() for journal in Path("out").rglob("journal.jsonl")):
+                    assert time.monotonic() < deadline, f"the journal has no {event}"
                     time.sleep(0.05)
                 process.send_signal(signal.SIGKILL)
         states = [Path(f"/proc/{int(pid)}/stat").read_text().split()[2] for pid in servers()]
@@ -134,6 +136,16 @@ def test_a_plugin_is_not_imported_unless_named_and_cannot_replace_a_built_in():
     for words in (("init", "--simulated"), ("run",), ("list", "faults"), ("notify", "init"), ("notify", "lint")):
         assert chaos(*words, site=site)[0] == 0
     assert not Path("imported").exists()
+
+
+def test_an_environment_that_lacks_a_method_is_not_run(installed):
+    """The watchdog would need the method only after a fault was injected."""
+    site = shutil.copytree(installed, Path("site").absolute())
+    driver = site / "chaos_example/web_servers/driver.py"
+    driver.write_text(driver.read_text().replace("def observe_each", "def forgotten"))
+    code, output = chaos("run", site=[site])
+    assert (code, servers()) == (2, [])
+    assert "observe_each" in output
 
 
 def test_two_packages_cannot_provide_one_name(installed):

@@ -6,7 +6,7 @@ import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
-from meshkit_chaos.promql import EvaluationSettings, Series, Vector, evaluate, labels_of, parse
+from meshkit_chaos.promql import EvaluationSettings, Series, Vector, evaluator, make_labels, parser
 
 SECOND = 10**9
 Points = Sequence[tuple[float, float]]
@@ -24,7 +24,7 @@ def series(text: str, points: Points) -> Series:
     name, _, inner = text.partition("{")
     labels = dict(re.findall(r'(\w+)="([^"]*)"', inner))
     return Series(
-        labels_of(name, labels), tuple(round(time * SECOND) for time, _ in points), tuple(float(value) for _, value in points)
+        make_labels(name, labels), tuple(round(time * SECOND) for time, _ in points), tuple(float(value) for _, value in points)
     )
 
 
@@ -38,7 +38,7 @@ def every(interval: float, values: Sequence[float], *, start: float = 0) -> list
 
 def ask(text: str, storage: Recorded, at: float, settings: EvaluationSettings | None = None) -> float | dict[str, float]:
     """The value at ``at`` seconds: a number for a scalar, else values by ``a=1,b=2`` (name first where it is kept)."""
-    value = evaluate(parse(text), storage, round(at * SECOND), settings or EvaluationSettings())
+    value = evaluator(parser(text), storage, round(at * SECOND), settings or EvaluationSettings())
     if not isinstance(value, Vector):
         return value.value
     out = {}

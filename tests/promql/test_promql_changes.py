@@ -9,17 +9,17 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from meshkit_chaos.journal.samples import Samples
-from meshkit_chaos.promql import EvaluationSettings, Evaluator, labels_of, parse
-from meshkit_chaos.promql.changes import UntilChanged
+from meshkit_chaos.promql import EvaluationSettings, Evaluator, make_labels, parser
+from meshkit_chaos.promql.change_cache import ChangeCache
 from meshkit_chaos.promql.series import STALE, Series
 
 SAMPLES = st.dictionaries(st.integers(0, 12), st.sampled_from([1.0, 1.0, 0.0, -0.0, math.nan, STALE]))
-QUERY = parse("min(a)")
+QUERY = parser("min(a)")
 
 
 def recorded(*members: dict[int, float]) -> Samples:
     series = (
-        Series(labels_of("a", {"member": f"m{number}"}), tuple(sorted(one)), tuple(one[at] for at in sorted(one)))
+        Series(make_labels("a", {"member": f"m{number}"}), tuple(sorted(one)), tuple(one[at] for at in sorted(one)))
         for number, one in enumerate(members)
     )
     return Samples(series={"a": tuple(series)})
@@ -36,11 +36,11 @@ def test_an_evaluator_that_is_kept_says_what_a_new_one_says(
         for at in range(-2, 17):
             new = Evaluator(QUERY, settings)
             assert repr(kept.number(storage, at)) == repr(new.number(storage, at))
-            assert kept.exported(storage, at) == new.exported(storage, at)
+            assert kept.exported_metrics(storage, at) == new.exported_metrics(storage, at)
 
 
 def test_a_series_is_read_again_where_it_changes() -> None:
     """And at the second look: one alone is not worth the search for changes."""
     storage, settings = recorded({at: float(at >= 50) for at in range(100)}), EvaluationSettings()
-    read_at = UntilChanged("a", lambda _, at, __: at)
+    read_at = ChangeCache("a", lambda _, at, __: at)
     assert {read_at.at(storage, at, settings) for at in range(100)} == {0, 1, 50}

@@ -11,16 +11,7 @@ from dataclasses import dataclass
 import pytest
 from prometheus_server import Answer, PrometheusServer
 
-from meshkit_chaos.promql import (
-    STALE,
-    EvaluationError,
-    EvaluationSettings,
-    Series,
-    Vector,
-    evaluate,
-    labels_of,
-    parse,
-)
+from meshkit_chaos.promql import STALE, EvaluationError, EvaluationSettings, Series, Vector, evaluator, make_labels, parser
 
 pytestmark = [
     pytest.mark.slow,
@@ -45,7 +36,7 @@ class Recorded:
 
 
 def _series(name: str, labels: dict[str, str], points: list[tuple[int, float]]) -> Series:
-    return Series(labels_of(name, labels), tuple(time for time, _ in points), tuple(value for _, value in points))
+    return Series(make_labels(name, labels), tuple(time for time, _ in points), tuple(value for _, value in points))
 
 
 def _times(dice: random.Random, interval_ms: int) -> list[int]:
@@ -288,7 +279,7 @@ def server(tmp_path_factory: pytest.TempPathFactory, recorded: Recorded) -> Iter
 
 def ours(text: str, recorded: Recorded, at_ns: int) -> Answer:
     try:
-        value = evaluate(parse(text), recorded, at_ns, CLOSED)
+        value = evaluator(parser(text), recorded, at_ns, CLOSED)
     except EvaluationError:
         return None
     return {sample.labels: sample.value for sample in value.samples} if isinstance(value, Vector) else value.value

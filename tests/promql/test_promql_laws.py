@@ -11,7 +11,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from promql_recorded import SECOND, Recorded, ask
 
-from meshkit_chaos.promql import STALE, EvaluationSettings, NoData, Series, evaluate, labels_of, parse, single
+from meshkit_chaos.promql import STALE, EvaluationSettings, NoData, Series, evaluator, make_labels, parser, to_single_number
 
 CLOSED = EvaluationSettings(range_boundaries="closed")
 _values = st.floats(-1e6, 1e6) | st.integers(0, 5).map(float)
@@ -25,7 +25,7 @@ def _series(draw: Callable[..., object], name: str = "x", *, values: st.SearchSt
     for member in draw(st.sets(st.sampled_from("abcd"), max_size=4)):
         times = sorted(draw(st.sets(st.integers(0, 120), max_size=10)))
         points = draw(st.lists(values, min_size=len(times), max_size=len(times)))
-        labels = labels_of(name, {"m": member, "z": "left" if member in "ab" else "right"})
+        labels = make_labels(name, {"m": member, "z": "left" if member in "ab" else "right"})
         out.append(Series(labels, tuple(time * SECOND for time in times), tuple(points)))
     return Recorded(tuple(out))
 
@@ -39,7 +39,7 @@ def test_the_rate_of_a_straight_counter_is_its_slope(start: int, slope: int, eve
     """Extrapolation neither adds to nor takes from a counter that rises evenly and is far from zero."""
     times = range(0, 300, every)
     data = Recorded(
-        (Series(labels_of("x", {}), tuple(t * SECOND for t in times), tuple(1e6 + start + slope * t for t in times)),)
+        (Series(make_labels("x", {}), tuple(t * SECOND for t in times), tuple(1e6 + start + slope * t for t in times)),)
     )
     for chosen in (EvaluationSettings(), CLOSED):
         assert ask("rate(x[2m])", data, at, chosen) == pytest.approx({"": slope}, abs=1e-6)
@@ -96,7 +96,7 @@ def test_a_marker_removes_a_series_until_its_next_sample(data: Recorded, at: int
 @given(st.lists(_values | st.just(math.nan), min_size=1, max_size=20))
 def test_changes_and_resets_are_counted(values: list[float]) -> None:
     """Both agree with a count over neighbours."""
-    data = Recorded((Series(labels_of("x", {}), tuple(range(1, len(values) + 1)), tuple(values)),))
+    data = Recorded((Series(make_labels("x", {}), tuple(range(1, len(values) + 1)), tuple(values)),))
     pairs = list(pairwise(values))
     changes = sum(1 for a, b in pairs if a != b and not (math.isnan(a) and math.isnan(b)))
     assert ask("changes(x[1s])", data, 1) == {"": changes}
@@ -107,12 +107,12 @@ def test_changes_and_resets_are_counted(values: list[float]) -> None:
 @given(_series(values=_values | _odd), st.floats(0, 1), _instants)
 def test_a_quantile_lies_between_the_extremes(data: Recorded, q: float, at: int) -> None:
     """A quantile of finite values is inside their range; the ends are the extremes."""
-    found = evaluate(parse(f"quantile({q}, x)"), data, at * SECOND)
-    values = [sample.value for sample in evaluate(parse("x"), data, at * SECOND).samples]
+    found = evaluator(parser(f"quantile({q}, x)"), data, at * SECOND)
+    values = [sample.value for sample in evaluator(parser("x"), data, at * SECOND).samples]
     if not values:
-        assert isinstance(single(found), NoData)
+        assert isinstance(to_single_number(found), NoData)
     elif all(map(math.isfinite, values)):
-        number = single(found)
+        number = to_single_number(found)
         assert isinstance(number, float)
         assert min(values) - 1e-6 <= number <= max(values) + 1e-6
 
@@ -134,7 +134,7 @@ def test_no_samples_never_become_a_number(data: Recorded, at: int) -> None:
         "topk(1, nothing)",
         "count(x > 0 and nothing)",
     ):
-        assert isinstance(single(evaluate(parse(text), data, at * SECOND)), NoData), text
+        assert isinstance(to_single_number(evaluator(parser(text), data, at * SECOND)), NoData), text
 
 
 @settings(deadline=None)

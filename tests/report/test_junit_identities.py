@@ -10,8 +10,8 @@ from msgspec import structs
 
 from meshkit_chaos.gate.decision import Decision, Item
 from meshkit_chaos.judge.verdict import InvocationVerdict
-from meshkit_chaos.native.results import BuildReport
-from meshkit_chaos.report.builds import build_junit
+from meshkit_chaos.native.build_report import BuildReport
+from meshkit_chaos.report.binary_builds import build_junit
 from meshkit_chaos.report.gate_junit import decision_junit
 from meshkit_chaos.report.junit import junit_xml
 

@@ -6,9 +6,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from meshkit_chaos.journal.record import FaultWindow
-from meshkit_chaos.report.axis import TimeAxis
-from meshkit_chaos.report.plot import PlotMark
-from meshkit_chaos.report.zoom_ranges import parts
+from meshkit_chaos.report.chart_axes import TimeAxis
+from meshkit_chaos.report.indicator_plot import PlotMark
+from meshkit_chaos.report.zoom_ranges import find_zoom_ranges
 
 SECOND = 10**9
 AXIS = TimeAxis(start=0, end=100 * SECOND, zero=20 * SECOND)
@@ -29,7 +29,7 @@ def recovery(start: float, end: float | None, name: str = "r") -> PlotMark:
 
 def test_a_fault_and_its_recovery_have_a_button() -> None:
     """Each with some air round it, and five seconds on both sides of the injection."""
-    found = parts([fault(20, 30)], [recovery(20, 22)], axis=AXIS)
+    found = find_zoom_ranges([fault(20, 30)], [recovery(20, 22)], axis=AXIS)
     assert [(part.name, part.start, part.end) for part in found] == [
         ("fault", "-1.500", "11.500"),
         ("convergence", "-0.300", "2.300"),
@@ -40,14 +40,14 @@ def test_a_fault_and_its_recovery_have_a_button() -> None:
 def test_several_are_told_apart() -> None:
     """By number and by name; what never came back has no button of its own."""
     marks = [recovery(20, 22, "one"), recovery(40, 43, "two"), recovery(40, None, "never")]
-    found = parts([fault(20, 30), fault(40, None)], marks, axis=AXIS)
+    found = find_zoom_ranges([fault(20, 30), fault(40, None)], marks, axis=AXIS)
     assert [part.name for part in found] == ["fault 1", "fault 2", "one", "two", "±5 s"]
     assert found[1].end == "80.000"
 
 
 def test_a_run_without_a_fault_has_none() -> None:
     """There is only the whole."""
-    assert parts([], [], axis=AXIS) == ()
+    assert find_zoom_ranges([], [], axis=AXIS) == ()
 
 
 @given(st.lists(st.tuples(st.floats(-50, 150), st.floats(0, 100)), max_size=9), st.booleans())
@@ -55,5 +55,5 @@ def test_no_part_leaves_the_axis(spans: list[tuple[float, float]], marked: bool)
     """Whatever the faults, each part has a length and lies within what is drawn."""
     faults = [fault(start, start + took) for start, took in spans]
     marks = [recovery(start, start + took) for start, took in spans] if marked else []
-    for part in parts(faults, marks, axis=AXIS):
+    for part in find_zoom_ranges(faults, marks, axis=AXIS):
         assert -20 <= float(part.start) <= float(part.end) <= 80

@@ -15,19 +15,19 @@ from report_strategies import invocations
 from rich.console import Console
 
 from meshkit_chaos.journal import events as ev
-from meshkit_chaos.judge.excusing import HAD_ENOUGH
+from meshkit_chaos.json_codec import decode, encode
+from meshkit_chaos.judge.shortage_exemption import MACHINE_RESOURCES_ID
 from meshkit_chaos.judge.verdict import Finding, InvocationVerdict
-from meshkit_chaos.report import narrative
-from meshkit_chaos.report.console import ConsoleLines, verdict_table
-from meshkit_chaos.report.live import LiveView
-from meshkit_chaos.report.progress import Progress, advance, passed
-from meshkit_chaos.report.wording import advice_of
-from meshkit_chaos.slo.codec import decode, encode
+from meshkit_chaos.report import event_descriptions
+from meshkit_chaos.report.console import ProgressFormatter, format_verdict_table
+from meshkit_chaos.report.live_view import LiveView
+from meshkit_chaos.report.run_progress import Progress, advance_clock, apply_entry
+from meshkit_chaos.report.wording import find_run_hint
 from thoroughness import examples
 
 
 def lines_of(entries: tuple[ev.Entry, ...]) -> list[str]:
-    reader = ConsoleLines()
+    reader = ProgressFormatter()
     return [line for entry in entries if (line := reader.line(entry)) is not None]
 
 
@@ -50,12 +50,12 @@ def test_a_run_is_told_in_a_few_lines(golden) -> None:
 )
 def test_bad_news_is_marked(event: ev.AnyEvent, expected: str) -> None:
     """What went wrong has a sign of its own, and no control character reaches the terminal."""
-    assert ConsoleLines().line(ev.Entry(seq=0, t=5, event=event)) == f"   0.0s {expected}"
+    assert ProgressFormatter().line(ev.Entry(seq=0, t=5, event=event)) == f"   0.0s {expected}"
 
 
 def test_every_kind_of_event_can_be_told() -> None:
     """No event of the closed set is without words."""
-    assert set(narrative._TELLERS) == set(ev.AnyEvent.__args__)
+    assert set(event_descriptions._DESCRIBERS) == set(ev.AnyEvent.__args__)
 
 
 def test_a_metric_that_only_others_have_is_not_said_to_be_missing_everywhere(golden) -> None:
@@ -67,7 +67,7 @@ def test_a_metric_that_only_others_have_is_not_said_to_be_missing_everywhere(gol
 def test_the_table_shows_verdict_interval_and_limit_in_words_and_signs() -> None:
     """The last word of an invocation, without colour."""
     report = build.mixed()
-    table = verdict_table(
+    table = format_verdict_table(
         report.invocation, colour=False, width=110, reports=[("report.html", "out/report.html")], recover=report.recover
     )
     assert "✗ fail          leader-killed-under-load  6.93–7.19 s (limit 5 s)" in table
@@ -81,32 +81,32 @@ def test_the_table_shows_verdict_interval_and_limit_in_words_and_signs() -> None
 def test_what_did_not_pass_is_told_with_where_to_look(golden) -> None:
     """The hint stands below the reason; where it belongs to another finding, with what that one says."""
     report = build.mixed()
-    table = " ".join(verdict_table(report.invocation, colour=False, width=110).split())
+    table = " ".join(format_verdict_table(report.invocation, colour=False, width=110).split())
     assert table == golden
     failing = next(run for run in report.invocation.runs if run.verdict == "fail")
     first, second = (
         Finding(about="objective", id=name, verdict="fail", sentence=f"{name} was late", hint=hint)
         for name, hint in (("writes", ""), ("reads", "look at the cache"))
     )
-    assert advice_of(structs.replace(failing, findings=(first, second))) == golden
-    busy = structs.replace(second, id=HAD_ENOUGH, sentence="the machine was busy", hint="run again")
-    assert advice_of(structs.replace(failing, findings=(second, busy))) == golden
-    assert advice_of(build.passing().verdict) == ""
+    assert find_run_hint(structs.replace(failing, findings=(first, second))) == golden
+    busy = structs.replace(second, id=MACHINE_RESOURCES_ID, sentence="the machine was busy", hint="run again")
+    assert find_run_hint(structs.replace(failing, findings=(second, busy))) == golden
+    assert find_run_hint(build.passing().verdict) == ""
 
 
 def test_colour_changes_nothing_but_colour() -> None:
     """Without the colour codes, the coloured table is the plain one."""
     report = build.mixed()
-    coloured = verdict_table(report.invocation, colour=True, width=80)
+    coloured = format_verdict_table(report.invocation, colour=True, width=80)
     assert "\x1b[31;1m" in coloured
-    assert re.sub(r"\x1b\[[0-9;]*m", "", coloured) == verdict_table(report.invocation, colour=False, width=80)
+    assert re.sub(r"\x1b\[[0-9;]*m", "", coloured) == format_verdict_table(report.invocation, colour=False, width=80)
 
 
 @settings(deadline=None, max_examples=examples(80))
 @given(invocations(), st.integers(40, 140))
 def test_the_table_keeps_to_its_width_and_to_plain_characters(invocation: InvocationVerdict, width: int) -> None:
     """No line is wider than the terminal and no text can move its cursor."""
-    table = verdict_table(invocation, colour=False, width=width)
+    table = format_verdict_table(invocation, colour=False, width=width)
     for line in table.split("\n"):
         assert len(line) <= width
         assert not re.search("[\x00-\x1f\x7f\u202e\ud800-\udfff]", line)
@@ -122,7 +122,7 @@ def test_what_people_would_copy_stays_on_one_line(width: int) -> None:
         f"it was late, and had been good after a while; set `flaps: allowed` to measure the first recovery instead; {sentence}"
     )
     changed = decode(encode(invocation).replace(encode(sentence), encode(said)), InvocationVerdict)
-    assert "`flaps: allowed`" in verdict_table(changed, colour=False, width=width)
+    assert "`flaps: allowed`" in format_verdict_table(changed, colour=False, width=width)
 
 
 def test_an_empty_invocation_is_not_a_pass() -> None:
@@ -130,20 +130,20 @@ def test_an_empty_invocation_is_not_a_pass() -> None:
     empty = structs.replace(
         build.all_passed().invocation, verdict="inconclusive", sentence="nothing was judged", scenarios=(), runs=()
     )
-    assert "exit 2" in verdict_table(empty, colour=False, width=80)
+    assert "exit 2" in format_verdict_table(empty, colour=False, width=80)
 
 
 def test_progress_holds_the_faults_that_are_in_force() -> None:
     """A fault is there from its intent until its revert is done; time never goes back."""
     progress, seen = Progress(), []
     for entry in build.passing().record.entries:
-        progress = advance(progress, entry)
+        progress = apply_entry(progress, entry)
         seen.append((progress.phase, [text for _, text in progress.faults]))
     assert ("hold", ["kill etcd-2 (leader)"]) in seen
     assert ("settle", []) in seen
-    assert progress.ended == "completed"
+    assert progress.outcome == "completed"
     assert progress.elapsed == pytest.approx(21.4)
-    assert passed(progress, 0).now == progress.now
+    assert advance_clock(progress, 0).now == progress.now
 
 
 def test_without_a_terminal_the_live_view_gives_plain_lines() -> None:
@@ -151,7 +151,7 @@ def test_without_a_terminal_the_live_view_gives_plain_lines() -> None:
     out: list[str] = []
     with LiveView(echo=out.append) as view:
         for entry in build.passing().record.entries:
-            view.entry("leader-killed", entry)
+            view.add_entry("leader-killed", entry)
     assert out == lines_of(build.passing().record.entries)
 
 
@@ -161,7 +161,7 @@ def test_on_a_terminal_the_live_view_draws_phase_fault_and_indicators() -> None:
     console = Console(file=screen, force_terminal=True, width=100, height=30, color_system=None)
     with LiveView(echo=pytest.fail, console=console) as view:
         for entry in build.passing().record.entries:
-            view.entry("leader-killed", entry)
+            view.add_entry("leader-killed", entry)
         view.tick(build.at(30))
     drawn = screen.getvalue()
     assert "kill etcd-2 (leader)" in drawn
@@ -175,7 +175,7 @@ def test_without_the_drawing_library_the_live_view_gives_plain_lines(monkeypatch
     monkeypatch.setitem(sys.modules, "rich.live", None)
     out: list[str] = []
     with LiveView(echo=out.append, console=console) as view:
-        view.entry("s", build.passing().record.entries[0])
+        view.add_entry("s", build.passing().record.entries[0])
     assert len(out) == 1
 
 
@@ -184,5 +184,5 @@ def test_indicators_are_kept_by_name() -> None:
     progress = Progress()
     for state in ("bad", "good"):
         changed = ev.IndicatorChanged(indicator="a", state=state, detail="")
-        progress = advance(progress, ev.Entry(seq=0, t=0, event=changed))
+        progress = apply_entry(progress, ev.Entry(seq=0, t=0, event=changed))
     assert progress.indicators == (("a", "good"),)

@@ -18,9 +18,9 @@ from report_strategies import HOSTILE, invocations
 from meshkit_chaos.journal import events as ev
 from meshkit_chaos.journal.record import Record
 from meshkit_chaos.judge.verdict import InvocationVerdict
-from meshkit_chaos.report import html as html_module
-from meshkit_chaos.report.html import html_report
-from meshkit_chaos.report.model import InvocationReport, run_report
+from meshkit_chaos.report import html_report as html_module
+from meshkit_chaos.report.html_report import render_html_report
+from meshkit_chaos.report.report_data import InvocationReport, build_run_report
 from thoroughness import examples
 
 _VOID = frozenset({"meta", "br", "img", "input", "link", "hr"})
@@ -65,7 +65,7 @@ def shape(page: Page) -> list[str]:
 
 def test_every_element_is_closed_and_every_link_leads_somewhere() -> None:
     """Ids are unique and each reference within the page has its target."""
-    page = read(html_report(build.mixed()))
+    page = read(render_html_report(build.mixed()))
     assert page.unclosed == []
     ids = [attributes["id"] for _, attributes in page.elements if "id" in attributes]
     assert len(ids) == len(set(ids))
@@ -76,7 +76,7 @@ def test_every_element_is_closed_and_every_link_leads_somewhere() -> None:
 
 def test_nothing_is_loaded_from_anywhere() -> None:
     """No element has a source or an address outside the page, and the styles load nothing."""
-    document = html_report(build.mixed())
+    document = render_html_report(build.mixed())
     for tag, attributes in read(document).elements:
         assert "src" not in attributes
         assert tag not in {"link", "img", "iframe", "object", "embed", "base", "form"}
@@ -86,7 +86,7 @@ def test_nothing_is_loaded_from_anywhere() -> None:
 
 def test_the_policy_allows_exactly_what_is_inside() -> None:
     """The digests in the Content-Security-Policy are those of the page's own style and script."""
-    document = html_report(build.mixed())
+    document = render_html_report(build.mixed())
     policy = next(a["content"] for _, a in read(document).elements if a.get("http-equiv") == "Content-Security-Policy")
     assert policy.startswith("default-src 'none';")
     for tag, directive in (("style", "style-src"), ("script", "script-src")):
@@ -98,7 +98,7 @@ def test_the_policy_allows_exactly_what_is_inside() -> None:
 
 def test_the_page_says_what_one_needs_to_know() -> None:
     """Verdict, subject, class, seed, digests, queries, the command to repeat it, and the command that cleans up."""
-    document = " ".join(" ".join(read(html_report(build.mixed())).words).split())
+    document = " ".join(" ".join(read(render_html_report(build.mixed())).words).split())
     for expected in (
         "1 of 4 scenarios failed",
         "The environment is dirty.",
@@ -118,7 +118,7 @@ def test_the_page_says_what_one_needs_to_know() -> None:
 
 def test_verdicts_are_told_by_word_and_form() -> None:
     """Each verdict that is shown has its word and its own sign."""
-    document = html_report(build.mixed())
+    document = render_html_report(build.mixed())
     for verdict, word in (("pass", "Pass"), ("fail", "Fail"), ("inconclusive", "Inconclusive"), ("not-run", "Not run")):
         assert f'href="#sign-{verdict}"/></svg>{word}</span>' in document
 
@@ -134,7 +134,7 @@ def test_nothing_judged_is_said_and_is_not_a_pass() -> None:
         scenarios=(),
         runs=(),
     )
-    assert "No scenario was evaluated, so this invocation does not count as a pass." in html_report(
+    assert "No scenario was evaluated, so this invocation does not count as a pass." in render_html_report(
         InvocationReport(invocation=empty)
     )
 
@@ -142,7 +142,7 @@ def test_nothing_judged_is_said_and_is_not_a_pass() -> None:
 def test_a_run_without_its_record_is_told_in_words() -> None:
     """A verdict whose record is not at hand is still shown, without drawings."""
     report = replace(build.mixed(), runs=())
-    document = html_report(report)
+    document = render_html_report(report)
     assert "The record of this run is not available" in document
     assert 'class="plot"' not in document
 
@@ -153,7 +153,7 @@ def test_a_record_cut_anywhere_gives_a_page(length: int) -> None:
     report = build.all_passed()
     run = report.runs[0]
     cut = replace(run, record=Record(entries=run.record.entries[:length], damage=("the last line is incomplete",)))
-    assert "the last line is incomplete" in html_report(replace(report, runs=(cut,)))
+    assert "the last line is incomplete" in render_html_report(replace(report, runs=(cut,)))
 
 
 def test_a_recovery_that_would_be_a_speck_is_drawn_again_larger() -> None:
@@ -167,8 +167,8 @@ def test_a_recovery_that_would_be_a_speck_is_drawn_again_larger() -> None:
         settle,
     )
     stretched = replace(run, record=replace(run.record, entries=longer))
-    assert html_report(replace(report, runs=(stretched,))).count("plot close-up") == 2
-    assert "plot close-up" not in html_report(report)
+    assert render_html_report(replace(report, runs=(stretched,))).count("plot close-up") == 2
+    assert "plot close-up" not in render_html_report(report)
 
 
 def test_an_event_of_a_newer_version_is_shown_as_it_is() -> None:
@@ -177,15 +177,15 @@ def test_an_event_of_a_newer_version_is_shown_as_it_is() -> None:
     run = report.runs[0]
     newer = ev.Entry(seq=len(run.record.entries), t=run.record.entries[-1].t, event=ev.Unknown(kind="moon.phase", data={}))
     told = replace(run, record=replace(run.record, entries=(*run.record.entries, newer)))
-    assert "moon.phase" in html_report(replace(report, runs=(told,)))
+    assert "moon.phase" in render_html_report(replace(report, runs=(told,)))
 
 
 def test_a_record_and_a_verdict_make_a_report_with_every_indicator() -> None:
     """The series come from the judge; without samples each plot is there and says that it has no data."""
     run = build.passing()
-    made = run_report(run.record, run.verdict)
+    made = build_run_report(run.record, run.verdict)
     assert [plot.indicator for plot in made.plots] == ["leaders", "failed-proposals", "probe-latency"]
-    assert "no data in this period" in html_report(replace(build.all_passed(), runs=(made,)))
+    assert "no data in this period" in render_html_report(replace(build.all_passed(), runs=(made,)))
 
 
 @pytest.mark.parametrize("hostile", HOSTILE)
@@ -221,8 +221,8 @@ def test_a_hostile_text_adds_no_element(hostile: str) -> None:
             recover=content,
         )
 
-    document = html_report(with_text(hostile))
-    assert shape(read(document)) == shape(read(html_report(with_text("plain"))))
+    document = render_html_report(with_text(hostile))
+    assert shape(read(document)) == shape(read(render_html_report(with_text("plain"))))
     document.encode()
     assert not re.search("[\x00-\x08\x0b-\x1f\x7f\u202a-\u202e\ud800-\udfff]", document)
 
@@ -231,7 +231,7 @@ def test_a_hostile_text_adds_no_element(hostile: str) -> None:
 @given(invocations())
 def test_any_invocation_gives_a_whole_page(invocation: InvocationVerdict) -> None:
     """Whatever the verdicts and texts are, the page is well-formed and can be written as UTF-8."""
-    document = html_report(InvocationReport(invocation=invocation))
+    document = render_html_report(InvocationReport(invocation=invocation))
     document.encode()
     assert read(document).unclosed == []
 
@@ -239,4 +239,4 @@ def test_any_invocation_gives_a_whole_page(invocation: InvocationVerdict) -> Non
 def test_an_undefined_name_in_the_template_is_an_error() -> None:
     """The template engine refuses what it was not given."""
     with pytest.raises(UndefinedError):
-        html_module._environment().from_string("{{ nobody_gave_this }}").render()
+        html_module._jinja_environment().from_string("{{ nobody_gave_this }}").render()

@@ -11,9 +11,9 @@ from hypothesis import given, settings
 from report_strategies import invocations
 
 from golden_files import check_golden
+from meshkit_chaos.json_codec import decode
 from meshkit_chaos.judge.verdict import InvocationVerdict, Verdict
-from meshkit_chaos.report.jsondoc import verdict_json, verdict_schema, verdict_schema_json
-from meshkit_chaos.slo.codec import decode
+from meshkit_chaos.report.verdict_json import encode_verdict, verdict_schema, verdict_schema_json
 from thoroughness import examples
 
 REFERENCE = Path(__file__).parents[2] / "docs" / "reference"
@@ -32,21 +32,21 @@ def test_the_schema_is_itself_valid() -> None:
 def test_both_documents_are_written_as_in_the_golden_files() -> None:
     """A run's and an invocation's verdict give the bytes that were reviewed."""
     report = build.mixed()
-    check_golden(Path(__file__).parent / "golden/verdict.json", verdict_json(report.invocation))
-    check_golden(Path(__file__).parent / "golden/run.verdict.json", verdict_json(report.runs[1].verdict))
+    check_golden(Path(__file__).parent / "golden/verdict.json", encode_verdict(report.invocation))
+    check_golden(Path(__file__).parent / "golden/run.verdict.json", encode_verdict(report.runs[1].verdict))
 
 
 def test_a_document_of_another_version_is_refused_by_the_schema() -> None:
     """The schema number is part of the schema."""
-    document = {**json.loads(verdict_json(build.passing().verdict)), "schema": 2}
+    document = {**json.loads(encode_verdict(build.passing().verdict)), "schema": 2}
     assert not jsonschema.Draft202012Validator(verdict_schema()).is_valid(document)
 
 
 def test_documents_read_back_equal() -> None:
     """What is written can be read back as the same value."""
     report = build.mixed()
-    assert decode(verdict_json(report.invocation), InvocationVerdict) == report.invocation
-    assert decode(verdict_json(report.runs[0].verdict), Verdict) == report.runs[0].verdict
+    assert decode(encode_verdict(report.invocation), InvocationVerdict) == report.invocation
+    assert decode(encode_verdict(report.runs[0].verdict), Verdict) == report.runs[0].verdict
 
 
 @settings(deadline=None, max_examples=examples(80))
@@ -56,6 +56,6 @@ def test_every_document_keeps_to_the_schema(invocation: InvocationVerdict) -> No
     validator = jsonschema.Draft202012Validator(verdict_schema())
     documents: tuple[Verdict | InvocationVerdict, ...] = (invocation, *invocation.runs)
     for value in documents:
-        document = verdict_json(value)
+        document = encode_verdict(value)
         validator.validate(json.loads(document))
-        assert document == verdict_json(value)
+        assert document == encode_verdict(value)

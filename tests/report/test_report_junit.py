@@ -14,7 +14,7 @@ from report_strategies import invocations
 from golden_files import check_golden
 from meshkit_chaos.judge.verdict import Finding, InvocationVerdict, Repetition
 from meshkit_chaos.report.junit import junit_xml
-from meshkit_chaos.report.model import durations
+from meshkit_chaos.report.report_data import run_durations
 from thoroughness import examples
 
 
@@ -35,7 +35,7 @@ def problems(invocation: InvocationVerdict) -> dict[str, list[str]]:
 def test_the_mixed_invocation_is_written_as_in_the_golden_file() -> None:
     """One of each verdict gives the document that was reviewed, with real times."""
     report = build.mixed()
-    check_golden(Path(__file__).parent / "golden/junit.xml", junit_xml(report.invocation, durations=durations(report.runs)))
+    check_golden(Path(__file__).parent / "golden/junit.xml", junit_xml(report.invocation, durations=run_durations(report.runs)))
 
 
 def test_an_independent_reader_counts_what_the_attributes_say() -> None:
@@ -67,7 +67,7 @@ def test_a_pass_has_no_failure_and_no_error() -> None:
 def test_times_are_those_of_the_runs() -> None:
     """The time of a suite is that of its runs, carried by the case of the outcome."""
     report = build.all_passed()
-    root = ET.fromstring(junit_xml(report.invocation, durations=durations(report.runs)))
+    root = ET.fromstring(junit_xml(report.invocation, durations=run_durations(report.runs)))
     assert root.get("time") == "21.400"
     assert [case.get("time") for case in root.iter("testcase") if case.get("name") == "outcome"] == ["21.400"]
 

@@ -15,11 +15,11 @@ from msgspec import structs
 from report_strategies import HOSTILE, invocations, text
 
 from golden_files import check_golden
-from meshkit_chaos.deliver.escaping import plain
+from meshkit_chaos.config.problem_formatting import sanitise_for_terminal
 from meshkit_chaos.judge.verdict import InvocationVerdict
-from meshkit_chaos.report.escape import markdown, markdown_code, visible
-from meshkit_chaos.report.markdown import SMALLEST_BUDGET, summary
-from meshkit_chaos.scenario.render import shown
+from meshkit_chaos.notify.text_sanitisation import sanitise_text
+from meshkit_chaos.report.markdown_summary import MIN_BUDGET, render_summary
+from meshkit_chaos.report.text_escaping import escape_markdown, escape_unprintable, markdown_code
 from thoroughness import examples
 
 READER = MarkdownIt("commonmark").enable(["table"])
@@ -32,18 +32,18 @@ def tokens(document: str) -> list[Token]:
 def test_the_mixed_invocation_is_written_as_in_the_golden_file() -> None:
     """One of each verdict gives the document that was reviewed."""
     report = build.mixed()
-    check_golden(Path(__file__).parent / "golden/summary.md", summary(report.invocation, recover=report.recover))
+    check_golden(Path(__file__).parent / "golden/summary.md", render_summary(report.invocation, recover=report.recover))
 
 
 def test_the_headline_is_the_verdict_and_its_meaning(golden) -> None:
     """The first line says the verdict in words, and the exit code is explained."""
-    document = summary(build.all_passed().invocation)
+    document = render_summary(build.all_passed().invocation)
     assert document == golden
 
 
 def test_a_dirty_environment_is_said_with_the_command_that_cleans_it() -> None:
     """The banner names the recover command."""
-    assert "> Run `meshkit-chaos recover out` first. Until" in summary(
+    assert "> Run `meshkit-chaos recover out` first. Until" in render_summary(
         build.mixed().invocation, recover="meshkit-chaos recover out"
     )
 
@@ -59,7 +59,7 @@ def test_nothing_judged_is_not_a_pass(golden) -> None:
         scenarios=(),
         runs=(),
     )
-    document = summary(empty)
+    document = render_summary(empty)
     assert document == golden
     assert "|---" not in document
 
@@ -68,7 +68,7 @@ def test_a_flaky_pass_is_shown_with_its_failures() -> None:
     """A pass that contains failures has details like a failure has."""
     base = build.all_passed().invocation
     flaky = structs.replace(base.scenarios[0], flaky=True)
-    document = summary(structs.replace(base, scenarios=(flaky,)))
+    document = render_summary(structs.replace(base, scenarios=(flaky,)))
     assert "✓ pass, flaky" in document
     assert "**Flaky:**" in document
 
@@ -77,7 +77,7 @@ def test_too_much_is_cut_from_the_least_urgent_end_and_counted() -> None:
     """Of a thousand scenarios, the failed one stays and the passes are counted."""
     base = build.mixed().invocation
     passes = tuple(structs.replace(base.scenarios[0], scenario=f"pass-{index}") for index in range(1_000))
-    document = summary(structs.replace(base, scenarios=(*passes, base.scenarios[1])), budget=10_000)
+    document = render_summary(structs.replace(base, scenarios=(*passes, base.scenarios[1])), budget=10_000)
     assert len(document) <= 10_000
     assert "leader-killed-under-load" in document
     assert re.search(r"Omitted to fit the size limit, least urgent first: \d+ scenarios of the table", document)
@@ -86,15 +86,15 @@ def test_too_much_is_cut_from_the_least_urgent_end_and_counted() -> None:
 def test_a_budget_too_small_is_refused(golden) -> None:
     """Below the smallest budget nothing useful can be said."""
     with pytest.raises(ValueError) as raised:
-        summary(build.mixed().invocation, budget=10)
+        render_summary(build.mixed().invocation, budget=10)
     assert str(raised.value) == golden
 
 
 @settings(deadline=None, max_examples=examples(120))
-@given(invocations(), st.integers(SMALLEST_BUDGET, 20_000))
+@given(invocations(), st.integers(MIN_BUDGET, 20_000))
 def test_no_text_can_make_markup(invocation: InvocationVerdict, budget: int) -> None:
     """No HTML, link, image or further heading comes out of a text, every row has five cells, and the budget holds."""
-    document = summary(invocation, budget=budget)
+    document = render_summary(invocation, budget=budget)
     assert len(document) <= budget
     found = tokens(document)
     assert not [
@@ -109,9 +109,9 @@ def test_no_text_can_make_markup(invocation: InvocationVerdict, budget: int) -> 
 @given(text)
 def test_running_text_is_read_back_as_it_was_meant(content: str) -> None:
     """Escaped text renders as plain text and breaks, and cannot mention, link or number anything."""
-    kinds = {token.type for token in tokens("x " + markdown(content))}
+    kinds = {token.type for token in tokens("x " + escape_markdown(content))}
     assert kinds <= {"paragraph_open", "paragraph_close", "inline", "text", "text_special"}
-    rendered = "".join(token.content for token in tokens("x " + markdown(content)) if token.type.startswith("text"))
+    rendered = "".join(token.content for token in tokens("x " + escape_markdown(content)) if token.type.startswith("text"))
     assert not re.search(r"[@#]\w|://|www\.", rendered)
 
 
@@ -134,14 +134,14 @@ AS_WRITTEN = (
 @pytest.mark.parametrize("written", AS_WRITTEN)
 def test_what_people_write_stays_as_they_wrote_it(written: str) -> None:
     """Joined emoji and the letters of other scripts reach every output whole: reports, lint, chats and mails."""
-    assert visible(written) == written
-    assert plain(written) == written
-    assert shown(written) == written or "\U000e007f" in written  # an excerpt shows a dot for what is not seen
-    assert markdown(written).replace("\\", "") == written
+    assert escape_unprintable(written) == written
+    assert sanitise_text(written) == written
+    assert sanitise_for_terminal(written) == written or "\U000e007f" in written  # an excerpt shows a dot for what is not seen
+    assert escape_markdown(written).replace("\\", "") == written
 
 
 @pytest.mark.parametrize("hostile", ["\u202egnp.exe", "a\u2066b", "a\U000e0061b", "\U0001f3f4\U000e0061", "a\u200bb"])
 def test_what_turns_or_hides_others_is_seen(hostile: str) -> None:
     """Direction overrides, and letters that are not seen outside a flag, are written as codes."""
-    assert visible(hostile).isprintable()
-    assert "\\" in visible(hostile)
+    assert escape_unprintable(hostile).isprintable()
+    assert "\\" in escape_unprintable(hostile)

@@ -7,15 +7,15 @@ import re
 from msgspec import structs
 from staged_strikes import strike
 
-from meshkit_chaos.judge.moments import struck
+from meshkit_chaos.judge.offset_coverage import summarize_injections
 from meshkit_chaos.judge.verdict import Verdict
-from meshkit_chaos.report.moments import moments_plot
+from meshkit_chaos.report.injection_offset_plot import plot_injection_offsets
 
 
 def drawn(*runs: Verdict) -> str:
-    found = struck(runs)
+    found = summarize_injections(runs)
     assert found is not None
-    return str(moments_plot(found))
+    return str(plot_injection_offsets(found))
 
 
 def test_each_strike_stands_at_its_moment() -> None:
@@ -39,7 +39,9 @@ def test_a_time_without_an_end_is_open_to_the_top() -> None:
 def test_without_times_there_is_nothing_to_draw(golden) -> None:
     """Objectives of the kind `stay` have no time to converge."""
     run = strike(2, took=7)
-    found = struck([structs.replace(run, findings=tuple(structs.replace(one, measured=None) for one in run.findings))])
+    found = summarize_injections(
+        [structs.replace(run, findings=tuple(structs.replace(one, measured=None) for one in run.findings))]
+    )
     assert found is not None
-    assert moments_plot(found) is None
+    assert plot_injection_offsets(found) is None
     assert found.sentence == golden

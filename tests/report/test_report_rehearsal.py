@@ -9,24 +9,31 @@ from hypothesis import strategies as st
 
 from meshkit_chaos.campaign.rehearsal import Rehearsed, Untested
 from meshkit_chaos.judge.verdict import Verdict
-from meshkit_chaos.report.rehearsal import Rehearsal, rehearsal_json, rehearsal_junit, rehearsal_text
-from meshkit_chaos.scenario.world import Expected, ScenarioTest, World
+from meshkit_chaos.report.scenario_test_results import (
+    ScenarioTestReport,
+    format_test_results,
+    results_to_json,
+    results_to_junit,
+)
+from meshkit_chaos.scenario.simulated_world import ExpectedResult, ScenarioTest, World
 
 VERDICT = Verdict(run="r", scenario="s", title="t", verdict="pass", outcome="completed", environment="clean", findings=())
 
 
 def result(name: str = "a test", *differences: str) -> Rehearsed:
-    test = ScenarioTest(name=name, scenario="s", world=World(), record=None, expected=Expected(verdict="pass"), line=7)
+    test = ScenarioTest(name=name, scenario="s", world=World(), record=None, expected=ExpectedResult(verdict="pass"), line=7)
     return Rehearsed(test=test, scenario="s", verdict=VERDICT, differences=differences)
 
 
-def rehearsal(*results: Rehearsed, untested: tuple[Untested, ...] = (), strict: bool = False) -> Rehearsal:
-    return Rehearsal(path="x.test.yaml", results=results, untested=untested, objectives=3, strict=strict)
+def rehearsal(*results: Rehearsed, untested: tuple[Untested, ...] = (), strict: bool = False) -> ScenarioTestReport:
+    return ScenarioTestReport(path="x.test.yaml", results=results, untested=untested, objectives=3, strict=strict)
 
 
 def test_the_text_says_all(golden) -> None:
     """Every test has its line, every difference its own below it, and the sum is right."""
-    told = rehearsal_text(rehearsal(result(), result("b", "one", "two"), untested=(Untested(scenario="s", objective="o"),)))
+    told = format_test_results(
+        rehearsal(result(), result("b", "one", "two"), untested=(Untested(scenario="s", objective="o"),))
+    )
     assert told.splitlines() == golden
 
 
@@ -36,15 +43,15 @@ def test_strictness_decides_whether_an_unseen_objective_counts() -> None:
     assert rehearsal(result(), untested=missing).ok
     strict = rehearsal(result(), untested=missing, strict=True)
     assert not strict.ok
-    assert "✗ s  o" in rehearsal_text(strict)
-    assert rehearsal_json(strict)["never_failed"] == [{"scenario": "s", "objective": "o"}]
+    assert "✗ s  o" in format_test_results(strict)
+    assert results_to_json(strict)["never_failed"] == [{"scenario": "s", "objective": "o"}]
 
 
 @given(st.text(max_size=60), st.text(min_size=1, max_size=60))
 def test_no_name_breaks_a_format(name: str, difference: str) -> None:
     """Whatever a test is called, the text keeps its lines, and the XML can be read with as many cases as there are tests."""
     one = rehearsal(result(name or "x", difference), result(), untested=(Untested(scenario=name, objective=name),))
-    assert len(rehearsal_text(one).splitlines()) == 7
-    root = ET.fromstring(rehearsal_junit((one, one)))
+    assert len(format_test_results(one).splitlines()) == 7
+    root = ET.fromstring(results_to_junit((one, one)))
     assert len(list(root.iter("testcase"))) == 6
     assert (root.get("tests"), root.get("failures")) == ("6", "2")

@@ -12,9 +12,9 @@ from dataclasses import dataclass, field
 
 from meshkit_chaos.faults import CATALOGUE, Aim, MemberState
 from meshkit_chaos.journal import events as ev
-from meshkit_chaos.plan import AdjustNode, InjectNode, Plan, candidates_of, draw, wanted
-from meshkit_chaos.run import commands as do
-from meshkit_chaos.run.machine import State, step
+from meshkit_chaos.plan import AdjustNode, InjectNode, Plan, candidates_of, choose_targets, requested_target_count
+from meshkit_chaos.run import state_machine_messages as do
+from meshkit_chaos.run.state_machine import State, step
 
 LEADER = frozenset({"node-1"})
 Choose = Callable[[int], int]
@@ -94,12 +94,12 @@ class World:
             case do.Deploy():
                 self.acting.append(iter([ev.DeployDone(members=())] if self.choose(8) else [ev.DeployFailed(reason="no")]))
             case do.CheckPrerequisites():
-                self.acting.append(iter([do.PrerequisitesSettled(self.choose(8) > 0)]))
+                self.acting.append(iter([do.PrerequisitesResult(self.choose(8) > 0)]))
             case do.CheckSteadyState():
-                self.acting.append(iter([do.SteadyStateSettled(self.choose(8) > 0)]))
+                self.acting.append(iter([do.SteadyStateResult(self.choose(8) > 0)]))
             case do.AwaitSteadyState():
                 assert command.within > 0
-                self.acting.append(iter([do.SteadyAgain(self.choose(8) > 0)]))
+                self.acting.append(iter([do.SteadyStateWaitResult(self.choose(8) > 0)]))
             case do.TakeFingerprint():
                 self.acting.append(
                     iter([ev.FingerprintTaken(when="before", members={"node-1": MemberState(up=True, paused=False)})])
@@ -134,8 +134,8 @@ class World:
             for one in candidates_of(node.step.target, members=everyone, roles={"leader": LEADER})
             if one not in command.held
         ]
-        count = wanted(node.step.target, len(free))
-        members = draw(tuple(free), count=count, seed=self.plan.seed, node=node.id)
+        count = requested_target_count(node.step.target, len(free))
+        members = choose_targets(tuple(free), count=count, seed=self.plan.seed, node=node.id)
         more = len(set(members) - command.under)
         if not 1 <= count <= len(free) or more > command.free or not self.choose(6):
             yield ev.FaultFailed(node=node.id, reason="refused")
@@ -147,7 +147,7 @@ class World:
         calls = fault.revert(Aim(node=node.id, targets=members, members=everyone, parameters=parameters))
         yield ev.FaultIntended(node=node.id, fault=node.step.fault, members=members, calls=(), undo=calls, deadline=self.now)
         yield ev.FaultInjected(node=node.id) if self.choose(6) else ev.FaultFailed(node=node.id, reason="the lever broke")
-        yield do.InjectionSettled(node.id, "" if self.choose(6) else "it did not bite")
+        yield do.InjectionResult(node.id, "" if self.choose(6) else "it did not bite")
 
     def _adjust(self, name: str) -> Act:
         node = next(node for node in self.plan.nodes if node.id == name)
@@ -155,7 +155,7 @@ class World:
         assert node.injection in self.held, f"{node.injection} is not in force: nothing can be changed"
         yield ev.AdjustIntended(node=name, injection=node.injection, calls=())
         yield ev.AdjustDone(node=name) if self.choose(6) else ev.FaultFailed(node=name, reason="the lever broke")
-        yield do.InjectionSettled(name, "" if self.choose(6) else "it does not bite any more")
+        yield do.InjectionResult(name, "" if self.choose(6) else "it does not bite any more")
 
     def _revert(self, injection: str) -> Act:
         assert injection in self.held, f"{injection} was never intended: its undo is not known"

@@ -15,14 +15,14 @@ from msgspec import structs
 from virtual_runs import RUN, Ran, Staged, plan_of
 
 from meshkit_chaos.environments.kinds.simulated.environment import SimulatedEnvironment
-from meshkit_chaos.environments.virtual_time import VirtualClock, VirtualTimeLoop, run_virtually
+from meshkit_chaos.environments.virtual_time import VirtualClock, VirtualTimeLoop, run_in_virtual_time
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.execution.targets import sampler_for
 from meshkit_chaos.faults import Kill, LeverCall, LeverName, MemberState, Start, lever_name
-from meshkit_chaos.journal.reading import read_record
+from meshkit_chaos.journal.record_reader import read_record
 from meshkit_chaos.judge.judge import judge
 from meshkit_chaos.plan import Plan
-from meshkit_chaos.run.runner import Order, run_once
+from meshkit_chaos.run.runner import RunRequest, run_once
 from meshkit_chaos.slo import Duration
 
 REFUSED = "connection refused"
@@ -127,14 +127,14 @@ def run_on_moody(
         await run_once(order(plan, mesh, clock, folder), clock)
         await mesh.close()
 
-    run_virtually(loop, work())
+    run_in_virtual_time(loop, work())
     record = read_record(folder)
     return Ran(folder=folder, plan=plan, record=record, verdict=judge(record), staged=Staged()), mesh
 
 
-def order(plan: Plan, mesh: MoodyMesh, clock: VirtualClock, folder: Path) -> Order:
+def order(plan: Plan, mesh: MoodyMesh, clock: VirtualClock, folder: Path) -> RunRequest:
     within_reach = structs.replace(plan, environment=structs.replace(plan.environment, kind="simulated"))
-    return Order(
+    return RunRequest(
         run=RUN,
         plan=plan,
         folder=folder,

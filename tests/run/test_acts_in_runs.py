@@ -7,10 +7,10 @@ from pathlib import Path
 import pytest
 from virtual_runs import ENVIRONMENT, Ran, Staged, described, document, run_virtual, scenario_text
 
-from meshkit_chaos.environments.refusing import refusals_there
+from meshkit_chaos.environments.static_rejections import find_static_rejections
 from meshkit_chaos.faults import Impose, Lift
 from meshkit_chaos.journal import events as ev
-from meshkit_chaos.report.narrative import tell
+from meshkit_chaos.report.event_descriptions import describe_event
 from meshkit_chaos.scenario.load import load_scenarios
 
 LEVERS = """
@@ -93,7 +93,7 @@ def test_a_lever_that_does_not_fit_is_refused_before_anything_runs(step: str, re
     lab = described(MESH)
     loaded = load_scenarios(document(scenario_text(steps=f"[{step}]")).encode(), path="chaos-scenarios.yaml")
     assert loaded.value is not None, loaded.problems
-    told = [str(refusal) for refusal in refusals_there(loaded.value.scenarios[0], lab)]
+    told = [str(refusal) for refusal in find_static_rejections(loaded.value.scenarios[0], lab)]
     assert len(told) == 1, told
     assert reason in told[0]
 
@@ -111,7 +111,7 @@ def test_a_lever_that_does_not_fit_is_refused_before_anything_runs(step: str, re
 def test_the_report_says_what_was_done(tmp_path: Path, step: str, told: str) -> None:
     """Not only to whom."""
     ran = run(tmp_path, step)
-    assert [tell(event).text for _, event in ran.record.of(ev.FaultIntended)] == [told]
+    assert [describe_event(event).text for _, event in ran.record.of(ev.FaultIntended)] == [told]
 
 
 def test_an_attached_mesh_cannot_hit_one_process(golden) -> None:
@@ -120,7 +120,7 @@ def test_an_attached_mesh_cannot_hit_one_process(golden) -> None:
     text = document(scenario_text(steps="[{fault: kill, target: {}, with: {process: meshd}, hold: 1s}]"))
     loaded = load_scenarios(text.encode(), path="chaos-scenarios.yaml")
     assert loaded.value is not None, loaded.problems
-    told = " ".join(str(refusal) for refusal in refusals_there(loaded.value.scenarios[0], lab))
+    told = " ".join(str(refusal) for refusal in find_static_rejections(loaded.value.scenarios[0], lab))
     assert told == golden
 
 

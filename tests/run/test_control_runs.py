@@ -13,10 +13,10 @@ from virtual_runs import Staged, document, invoke, plan_of, scenario_text
 
 from meshkit_chaos.campaign.results import read_results
 from meshkit_chaos.cli.app import run
-from meshkit_chaos.history.bundles import collect
-from meshkit_chaos.history.deriving import past
+from meshkit_chaos.history.evidence_bundles import collect_evidence
+from meshkit_chaos.history.result_conversion import to_history_values
 from meshkit_chaos.judge.exit_code import exit_code
-from meshkit_chaos.judge.invocation import invocation_verdict
+from meshkit_chaos.judge.invocation_verdict import build_invocation_verdict
 from meshkit_chaos.plan import InjectNode, without_faults
 
 REPEATS = "repeats: {up_to: 5, fail_at: 3}"
@@ -84,7 +84,7 @@ def test_control_runs_count_nowhere_as_runs(tmp_path: Path, objectives: str) -> 
     text = document(scenario_text(objectives=objectives, more=REPEATS))
     with_it, without = (invoke(tmp_path / name, text, control=name == "with") for name in ("with", "without"))
     assert with_it.code == without.code
-    (one,), (other,) = (past(read_results(ran.out))[1] for ran in (with_it, without))
+    (one,), (other,) = (to_history_values(read_results(ran.out))[1] for ran in (with_it, without))
     assert (one.verdict, one.objectives, one.flaky, len(one.runs)) == (
         other.verdict,
         other.objectives,
@@ -109,7 +109,7 @@ def test_a_control_run_does_nothing_at_the_same_instants() -> None:
 def test_control_runs_travel_with_their_invocation(tmp_path: Path) -> None:
     """What is kept in history and read there again says the same blame."""
     ran = invoke(tmp_path / "out", document(scenario_text(objectives=STRICT, more=REPEATS)), control=True)
-    for name, data in collect(ran.out).items():
+    for name, data in collect_evidence(ran.out).items():
         (tmp_path / "again" / name).parent.mkdir(parents=True, exist_ok=True)
         (tmp_path / "again" / name).write_bytes(data)
     assert read_results(tmp_path / "again").verdict == read_results(ran.out).verdict
@@ -136,5 +136,5 @@ def test_a_control_run_that_leaves_the_mesh_dirty_is_not_passed_over(tmp_path: P
     """It counts for no verdict, but whoever uses the environment next must know."""
     results = read_results(invoke(tmp_path / "out", control=True).out)
     dirty = [structs.replace(one, environment="dirty") for one in results.verdict.controls]
-    joined = invocation_verdict("i", results.started.scenarios, results.verdict.runs, subject={}, controls=dirty)
+    joined = build_invocation_verdict("i", results.started.scenarios, results.verdict.runs, subject={}, controls=dirty)
     assert (joined.verdict, exit_code(joined)) == ("pass", 3)

@@ -12,8 +12,8 @@ from virtual_runs import SECOND, document, plan_of, scenario_text
 from meshkit_chaos.faults import SWITCH, MemberState
 from meshkit_chaos.journal import events as ev
 from meshkit_chaos.plan import InjectNode, Plan
-from meshkit_chaos.run import commands as do
-from meshkit_chaos.run.machine import State, step
+from meshkit_chaos.run import state_machine_messages as do
+from meshkit_chaos.run.state_machine import State, step
 from thoroughness import examples
 
 BEFORE = ev.FingerprintTaken(when="before", members={"node-1": MemberState(up=True, paused=False)})
@@ -63,7 +63,7 @@ def at_steps(plan: Plan, *, deploys: bool = True) -> State:
     """The machine at the moment when the first step has begun."""
     state = State(plan=plan, deploys=deploys)
     begun = (do.Begin(), ev.DeployDone(members=())) if deploys else (do.Begin(),)
-    return fed(state, *begun, do.PrerequisitesSettled(held=True), do.SteadyStateSettled(held=True), BEFORE)[0]
+    return fed(state, *begun, do.PrerequisitesResult(held=True), do.SteadyStateResult(held=True), BEFORE)[0]
 
 
 def test_a_dead_member_is_the_judges_and_a_dead_network_ends_the_run(golden) -> None:
@@ -80,7 +80,7 @@ def intended(node: str, *members: str) -> ev.FaultIntended:
 
 
 def injected(node: str, *members: str) -> tuple[do.Input, ...]:
-    return intended(node, *members), ev.FaultInjected(node=node), do.InjectionSettled(node, "")
+    return intended(node, *members), ev.FaultInjected(node=node), do.InjectionResult(node, "")
 
 
 def test_phases_come_in_their_order() -> None:
@@ -90,9 +90,9 @@ def test_phases_come_in_their_order() -> None:
         state,
         do.Begin(),
         ev.DeployDone(members=()),
-        do.PrerequisitesSettled(held=True),
+        do.PrerequisitesResult(held=True),
         do.TimerFired("baseline"),
-        do.SteadyStateSettled(held=True),
+        do.SteadyStateResult(held=True),
         BEFORE,
         *injected("leader-dies", "node-1"),
         do.TimerFired("hold:leader-dies.hold"),
@@ -112,11 +112,11 @@ def test_phases_come_in_their_order() -> None:
         (ev.SignalReceived(signal="SIGTERM"), "SIGTERM received"),
         (ev.GuardTripped(indicator="writes", detail="bad for 20s"), "guard rail: bad for 20s"),
         (ev.WatchdogDied(pid=1), "the watchdog died, so a crash of the runner could not be rolled back"),
-        (do.RecordLost("the disk is full"), "the disk is full"),
+        (do.JournalLost("the disk is full"), "the disk is full"),
         (do.EngineFailed("KeyError: 'x'"), "KeyError: 'x'"),
         (do.TimerFired("timeout"), "the scenario's timeout of 60s expired"),
         (ev.FaultFailed(node="second", reason="no"), "the injection second failed: no"),
-        (do.InjectionSettled("second", "it did not bite"), "it did not bite"),
+        (do.InjectionResult("second", "it did not bite"), "it did not bite"),
         (ev.RevertFailed(node="first", reason="no"), "the revert of first failed: no"),
     ],
     ids=lambda value: type(value).__name__ if not isinstance(value, str) else "",
@@ -141,7 +141,7 @@ def test_whatever_ends_a_run_rolls_it_back(given_: do.Input, said: str) -> None:
 @pytest.mark.parametrize("inputs", range(5))
 def test_an_abort_before_the_first_step_touches_nothing(inputs: int) -> None:
     """Until a step has begun there is nothing to roll back or to verify; what was deployed is taken down."""
-    all_inputs = (do.Begin(), ev.DeployDone(members=()), do.PrerequisitesSettled(held=True), do.TimerFired("baseline"))
+    all_inputs = (do.Begin(), ev.DeployDone(members=()), do.PrerequisitesResult(held=True), do.TimerFired("baseline"))
     state, _ = fed(State(plan=PLANS["held"], deploys=True), *all_inputs[:inputs])
     _, out = fed(state, ev.SignalReceived(signal="SIGINT"), do.ActingStopped(), ev.TeardownDone(left=()))
     assert not any(isinstance(one, do.Inject | do.Revert | do.Verify) for one in out)
@@ -152,7 +152,7 @@ def test_an_abort_before_the_first_step_touches_nothing(inputs: int) -> None:
 def test_a_standing_environment_is_never_torn_down() -> None:
     """Where the run did not deploy, it neither deploys nor tears down."""
     state = State(plan=PLANS["held"], deploys=False)
-    _, out = fed(state, do.Begin(), do.PrerequisitesSettled(held=False), do.ActingStopped())
+    _, out = fed(state, do.Begin(), do.PrerequisitesResult(held=False), do.ActingStopped())
     assert out[-1] == do.Finish("aborted")
     assert not any(isinstance(one, do.Deploy | do.Teardown) for one in out)
 
@@ -172,8 +172,8 @@ def test_targets_are_resolved_one_at_a_time() -> None:
     state, out = fed(
         State(plan=plan, deploys=False),
         do.Begin(),
-        do.PrerequisitesSettled(held=True),
-        do.SteadyStateSettled(held=True),
+        do.PrerequisitesResult(held=True),
+        do.SteadyStateResult(held=True),
         BEFORE,
     )
     assert [one.node for one in out if isinstance(one, do.Inject)] == [first]
@@ -245,13 +245,13 @@ ANYTHING = st.one_of(
             ev.SignalReceived(signal="SIGHUP"),
             ev.GuardTripped(indicator="writes", detail="bad"),
             ev.WatchdogDied(pid=7),
-            do.RecordLost("full"),
+            do.JournalLost("full"),
             do.EngineFailed("broke"),
             ev.MemberDied(member="node-1", detail="it ended"),
         ]
     ),
-    st.builds(do.PrerequisitesSettled, st.booleans()),
-    st.builds(do.SteadyStateSettled, st.booleans()),
+    st.builds(do.PrerequisitesResult, st.booleans()),
+    st.builds(do.SteadyStateResult, st.booleans()),
     st.builds(do.TimerFired, st.sampled_from(["baseline", "timeout", "observed", "settled", "hold:first", "hold:x", "over"])),
     st.builds(lambda node: intended(node, "node-1"), st.sampled_from(["first", "second", "it", "nobody"])),
     st.builds(lambda node: ev.FaultInjected(node=node), st.sampled_from(["first", "second", "it", "nobody"])),
@@ -261,14 +261,14 @@ ANYTHING = st.one_of(
     st.builds(
         lambda node, met: ev.ConditionDone(node=node, met=met, detail=""), st.sampled_from(["it", "nobody"]), st.booleans()
     ),
-    st.builds(do.InjectionSettled, st.sampled_from(["first", "second", "it", "nobody"]), st.sampled_from(["", "no bite"])),
+    st.builds(do.InjectionResult, st.sampled_from(["first", "second", "it", "nobody"]), st.sampled_from(["", "no bite"])),
 )
 
 
 @settings(max_examples=examples(300), deadline=None)
 @given(st.sampled_from(sorted(PLANS)), st.booleans(), st.lists(st.tuples(ANYTHING, st.integers(0, 10**12)), max_size=40))
 @example(
-    "by a step", False, [(ev.DeployFailed(reason="no"), 0), (do.Begin(), 0), (do.PrerequisitesSettled(True), 0), (BEFORE, 0)]
+    "by a step", False, [(ev.DeployFailed(reason="no"), 0), (do.Begin(), 0), (do.PrerequisitesResult(True), 0), (BEFORE, 0)]
 )
 def test_any_sequence_of_inputs_is_survived(name: str, deploys: bool, inputs: list[tuple[do.Input, int]]) -> None:
     """Whatever comes in whatever order raises nothing, and no fault is injected once an abort was decided."""
@@ -285,7 +285,7 @@ MISCHIEF = [
     ev.SignalReceived(signal="SIGTERM"),
     ev.GuardTripped(indicator="writes", detail="bad"),
     ev.WatchdogDied(pid=7),
-    do.RecordLost("full"),
+    do.JournalLost("full"),
     do.EngineFailed("broke"),
     do.TimerFired("timeout"),
 ]

@@ -8,15 +8,15 @@ import httpx2
 import pytest
 from virtual_runs import Ran, Staged, document, run_virtual, scenario_text
 
+from fake_machine import IDLE, FakeMachine, Load
 from meshkit_chaos.journal import events as ev
-from meshkit_chaos.judge.excusing import HAD_ENOUGH
-from meshkit_chaos.report.machine import machine_plots
-from meshkit_chaos.report.model import run_report
-from meshkit_chaos.report.run_drawings import axis_of, course_of
-from staged_machine import IDLE, Load, StagedMachine
+from meshkit_chaos.judge.shortage_exemption import MACHINE_RESOURCES_ID
+from meshkit_chaos.report.host_load_plots import machine_plots
+from meshkit_chaos.report.report_data import build_run_report
+from meshkit_chaos.report.run_charts import build_time_axis, draw_run_charts
 
 BY_OTHERS = Load(others=0.9, members=0.1)
-BY_HOST = Load(host=0.3, others=0.1)
+BY_HOST = Load(stolen=0.3, others=0.1)
 SWAPPING = Load(others=0.3, swapping=0.6, free=0.1)
 READ_AGAIN = Load(others=0.3, swapping=0.4)
 BY_MEMBERS = Load(others=0.1, members=0.9)
@@ -49,7 +49,7 @@ def run_on(folder: Path, load: Load, *, spell: tuple[float, float], bad: tuple[f
         return load if spell[0] <= now - (begun[0] if begun else now) < spell[1] else IDLE
 
     staged.pages = pages
-    staged.machine = lambda clock: StagedMachine(clock, of, **machine)
+    staged.machine = lambda clock: FakeMachine(clock, of, **machine)
     return run_virtual(folder, document(scenario_text(objectives="[{converge: one-leader, within: 5s}]")), staged=staged)
 
 
@@ -57,7 +57,7 @@ def test_an_idle_machine_leaves_a_failure_as_it_is(tmp_path: Path, golden) -> No
     """The assumption is told by its name, and the mesh has failed."""
     ran = run_on(tmp_path / "run", IDLE, spell=ALWAYS, bad=LATE)
     assert ran.verdict.verdict == "fail"
-    assert ran.said(HAD_ENOUGH) == golden
+    assert ran.said(MACHINE_RESOURCES_ID) == golden
 
 
 def test_waiting_for_memory_where_there_is_plenty_excuses_nothing(tmp_path: Path) -> None:
@@ -79,21 +79,21 @@ def test_what_others_do_to_the_machine_is_not_blamed_on_the_mesh(tmp_path: Path,
     ran = run_on(tmp_path / "run", load, spell=ALWAYS, bad=LATE)
     assert ran.verdict.verdict == "inconclusive"
     assert reason in ran.said("converge-one-leader")
-    assert reason in ran.said(HAD_ENOUGH)
+    assert reason in ran.said(MACHINE_RESOURCES_ID)
 
 
 def test_what_the_members_do_to_the_machine_excuses_nothing(tmp_path: Path, golden) -> None:
     """Their own processor time tells that it was they."""
     ran = run_on(tmp_path / "run", BY_MEMBERS, spell=ALWAYS, bad=LATE)
     assert ran.verdict.verdict == "fail"
-    assert ran.said(HAD_ENOUGH) == golden
+    assert ran.said(MACHINE_RESOURCES_ID) == golden
 
 
 def test_a_short_spell_excuses_no_long_outage(tmp_path: Path, golden) -> None:
     """Once the mesh had all the time that it is granted, and a machine to itself, a failure is its own."""
     ran = run_on(tmp_path / "run", BY_OTHERS, spell=(2, 4), bad=(1.3, 14.0))
     assert ran.verdict.verdict == "fail"
-    assert ran.said(HAD_ENOUGH) == golden
+    assert ran.said(MACHINE_RESOURCES_ID) == golden
 
 
 def test_a_pass_on_a_busy_machine_is_a_pass(tmp_path: Path) -> None:
@@ -106,14 +106,14 @@ def test_a_baseline_on_a_busy_machine_names_the_machine(tmp_path: Path) -> None:
     """A steady state that does not hold is no decision anyway; now it says why."""
     ran = run_on(tmp_path / "run", BY_OTHERS, spell=ALWAYS, bad=(0.3, 0.7))
     assert ran.verdict.verdict == "invalid"
-    assert "steady-state-held-one-leader" in ran.said(HAD_ENOUGH)
+    assert "steady-state-held-one-leader" in ran.said(MACHINE_RESOURCES_ID)
 
 
 def test_what_the_kernel_does_not_tell_is_told(tmp_path: Path) -> None:
     """Without `/proc/pressure` a processor that was never idle must do, and its absence stands in the verdict."""
     assert run_on(tmp_path / "busy", BY_OTHERS, spell=ALWAYS, bad=LATE, tells_pressure=False).verdict.verdict == "inconclusive"
     ran = run_on(tmp_path / "idle", IDLE, spell=ALWAYS, bad=LATE, tells_pressure=False)
-    assert "it does not report pressure on processor" in ran.said(HAD_ENOUGH)
+    assert "it does not report pressure on processor" in ran.said(MACHINE_RESOURCES_ID)
 
 
 def test_of_a_mesh_that_others_run_only_the_host_is_known(tmp_path: Path) -> None:
@@ -133,7 +133,7 @@ def test_the_report_draws_the_machine(tmp_path: Path) -> None:
     ran = run_on(tmp_path / "run", SWAPPING, spell=ALWAYS, bad=LATE)
     names = [plot.indicator for plot in machine_plots(ran.record)]
     assert names == ["machine: CPU", "machine: memory", "machine: disk"]
-    page = course_of(run_report(ran.record, ran.verdict), axis=axis_of(ran.record))
+    page = draw_run_charts(build_run_report(ran.record, ran.verdict), axis=build_time_axis(ran.record))
     assert [plot.name for plot in page.plots] == ["one-leader", *names]
     idle = run_on(tmp_path / "idle", IDLE, spell=ALWAYS, bad=NEVER)
     assert [plot.indicator for plot in machine_plots(idle.record)] == names[:1]

@@ -9,7 +9,7 @@ import pytest
 from virtual_runs import INDICATORS, Ran, Staged, document, run_virtual, scenario_text
 
 from meshkit_chaos.journal import events as ev
-from meshkit_chaos.judge.indicators import series_of
+from meshkit_chaos.judge.indicator_series import series_of
 
 LINE = b"etcd_server_has_leader"
 TEXT = (

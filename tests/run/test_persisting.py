@@ -6,26 +6,26 @@ import itertools
 
 import pytest
 
-from meshkit_chaos.environments.virtual_time import VirtualClock, VirtualTimeLoop, run_virtually
-from meshkit_chaos.run.persisting import TRIES_FOR, Tries, until_done
+from meshkit_chaos.environments.virtual_time import VirtualClock, VirtualTimeLoop, run_in_virtual_time
+from meshkit_chaos.run.retry_backoff import RETRY_DURATION, RetryStatus, retry_until_done
 from meshkit_chaos.slo import Duration
 
 SECOND = 10**9
 
 
-def tried(works_at: int | None, *, lasting: Duration = TRIES_FOR) -> tuple[bool, list[float], list[Tries]]:
+def tried(works_at: int | None, *, lasting: Duration = RETRY_DURATION) -> tuple[bool, list[float], list[RetryStatus]]:
     """Whether it was done, when each attempt came (seconds), and what was said of those that failed."""
     loop = VirtualTimeLoop()
     clock = VirtualClock(loop)
     began = clock.monotonic_ns()
     at: list[float] = []
-    said: list[Tries] = []
+    said: list[RetryStatus] = []
 
     async def attempt() -> bool:
         at.append((clock.monotonic_ns() - began) / SECOND)
         return len(at) == works_at
 
-    done = run_virtually(loop, until_done(attempt, clock, failed=said.append, lasting=lasting))
+    done = run_in_virtual_time(loop, retry_until_done(attempt, clock, on_failure=said.append, limit=lasting))
     return done, at, said
 
 
@@ -43,6 +43,6 @@ def test_it_ends_at_its_limit_and_says_so() -> None:
     done, at, said = tried(None, lasting=Duration.parse("10m"))
     assert not done
     assert at[-1] <= 600
-    assert said[-1].again == 0
-    assert all(tries.again > 0 for tries in said[:-1])
+    assert said[-1].next_at == 0
+    assert all(tries.next_at > 0 for tries in said[:-1])
     assert len({tries.until for tries in said}) == 1

@@ -12,7 +12,7 @@ from virtual_runs import Staged, document, invoke, run_virtual, scenario_text
 
 from meshkit_chaos.campaign.results import read_results
 from meshkit_chaos.journal import events as ev
-from meshkit_chaos.report.console import verdict_table
+from meshkit_chaos.report.console import format_verdict_table
 from meshkit_chaos.scenario.load import load_scenarios
 
 STAYS = "[{stay: one-leader, during: hold}]"
@@ -97,7 +97,7 @@ def test_an_unsteady_baseline_says_for_how_long_and_which_scenario_would_show_it
     assert steady.verdict == "invalid"
     assert re.search(r"bad in \d of \d samples of the baseline, \d+(\.\d)? % of the time", steady.sentence)
     for width in (60, 300):
-        shown = verdict_table(results.verdict, colour=False, width=width)
+        shown = format_verdict_table(results.verdict, colour=False, width=width)
         pasted = shown[shown.index("    - {id: one-leader-by-itself") :].rstrip()
         loaded = load_scenarios(f"{text.rstrip()}\n{textwrap.indent(textwrap.dedent(pasted), '  ')}\n".encode(), path="x.yaml")
         assert loaded.problems == ()
@@ -109,7 +109,7 @@ def test_every_report_says_that_nothing_was_done(tmp_path: Path) -> None:
     """Console, Markdown and HTML tell for how long the mesh was left alone, and speak of no rollback."""
     invoked = invoke(tmp_path / "out", quiet())
     assert invoked.code == 0
-    shown = verdict_table(read_results(invoked.out).verdict, colour=False, width=200)
+    shown = format_verdict_table(read_results(invoked.out).verdict, colour=False, width=200)
     for text in (shown, *((invoked.out / name).read_text(encoding="utf-8") for name in ("summary.md", "report.html"))):
         assert "the system was observed without faults for 20 s" in text
         assert "clean: no fault was injected" in text

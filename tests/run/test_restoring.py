@@ -8,11 +8,11 @@ import pytest
 from moody_mesh import FAILS, LIES, REFUSED, WORKS, Mood, MoodyMesh, attached, run_on_moody
 from virtual_runs import document, plan_of, scenario_text
 
-from meshkit_chaos.environments.virtual_time import VirtualClock, VirtualTimeLoop, run_virtually
+from meshkit_chaos.environments.virtual_time import VirtualClock, VirtualTimeLoop, run_in_virtual_time
 from meshkit_chaos.faults import Kill, LeverCall, LeverName, Pause
 from meshkit_chaos.journal import events as ev
 from meshkit_chaos.journal.record import Record
-from meshkit_chaos.run.restoring import Restoring
+from meshkit_chaos.run.member_restoration import MemberRestorer
 
 KILL = document(scenario_text(steps="[{fault: kill, id: hit, target: {names: [node-2]}, hold: 3s}]"))
 PAUSE = KILL.replace("kill, id", "pause, id")
@@ -42,11 +42,11 @@ def restored(
             mesh.mesh.change(call, clock.monotonic_ns())
         if later is not None:
             loop.call_later(12, lambda: mesh.mesh.change(later, clock.monotonic_ns()))
-        left = await Restoring(mesh, plan.environment, record, note=noted.append, clock=clock).restore()
+        left = await MemberRestorer(mesh, plan.environment, record, record_event=noted.append, clock=clock).restore()
         await mesh.close()
         return left
 
-    return run_virtually(loop, work()), mesh, noted
+    return run_in_virtual_time(loop, work()), mesh, noted
 
 
 @pytest.mark.parametrize(("text", "broken"), [(KILL, Kill("node-2")), (PAUSE, Pause("node-2"))], ids=["down", "frozen"])

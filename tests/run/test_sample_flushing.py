@@ -8,9 +8,9 @@ from collections.abc import Callable
 from types import SimpleNamespace
 
 from meshkit_chaos.journal import events as ev
-from meshkit_chaos.journal.recorder import Recorder
+from meshkit_chaos.journal.sample_recorder import Recorder
 from meshkit_chaos.journal.samples import Round
-from meshkit_chaos.run.sampling import Measuring, SampleOutlet
+from meshkit_chaos.run.sample_collection import SampleCollector, SampleSink
 
 ROUNDS = 50
 
@@ -42,9 +42,9 @@ def test_a_slow_disk_neither_stalls_sampling_nor_loses_a_block() -> None:
 
     async def measure() -> None:
         done = asyncio.Event()
-        outlet = SampleOutlet(record=recorded.append, keep=keep, lose=problems.append, broke=problems.append)
+        outlet = SampleSink(record=recorded.append, keep=keep, on_unwritable=problems.append, on_error=problems.append)
         sight = SimpleNamespace(on_round=None)
-        measuring = Measuring(lambda: CountingSampler(done.set), lambda _: sight, outlet, flush_every_s=0.001)
+        measuring = SampleCollector(lambda: CountingSampler(done.set), lambda _: sight, outlet, flush_every_s=0.001)
         measuring.start()
         await done.wait()
         asyncio.get_running_loop().call_later(0.02, sampled.set)

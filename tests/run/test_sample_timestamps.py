@@ -10,7 +10,7 @@ import pytest
 from virtual_runs import INDICATORS, Ran, Staged, document, run_virtual, scenario_text
 
 from meshkit_chaos.environments.virtual_time import VirtualClock
-from meshkit_chaos.judge.indicators import series_of
+from meshkit_chaos.judge.indicator_series import series_of
 
 Age = Callable[[float], float]
 """The age of the stamped sample, from the time since the run began; both in seconds."""

@@ -11,8 +11,8 @@ from virtual_runs import ENVIRONMENT, INDICATORS, SECOND, Ran, Staged, document,
 
 from meshkit_chaos.faults import LinkPolicy, MemberState, Shape
 from meshkit_chaos.journal import events as ev
-from meshkit_chaos.report.narrative import roles
-from meshkit_chaos.run.undoing import differences
+from meshkit_chaos.report.event_descriptions import describe_targets
+from meshkit_chaos.run.undo_and_verification import diff_fingerprints
 
 OPTIONAL = "[{converge: one-leader, within: 5s, disturbance: optional}]"
 FIVE = ENVIRONMENT.replace("count: 3", "count: 5")
@@ -146,7 +146,7 @@ def test_people_are_told_which_links_are_cut(tmp_path: Path) -> None:
     ran = run(tmp_path, steps, environment=FIVE)
     started = ran.record.started
     assert started is not None
-    assert roles(started.plan) == {"it": "leader, way in, bridges 1"}
+    assert describe_targets(started.plan) == {"it": "leader, way in, bridges 1"}
 
 
 def test_a_layer_that_no_packet_met_did_not_bite(tmp_path: Path, golden) -> None:
@@ -425,4 +425,4 @@ def test_a_join_that_only_says_so_leaves_the_environment_dirty(tmp_path: Path, g
 def test_an_unknown_membership_is_never_as_it_was_before(golden) -> None:
     """What nobody could say is a difference, also where nobody could say it before."""
     unknown = {"node-1": MemberState(up=True, paused=False, membership="unknown")}
-    assert differences(unknown, unknown) == golden
+    assert diff_fingerprints(unknown, unknown) == golden

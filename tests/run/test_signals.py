@@ -9,7 +9,7 @@ import pytest
 from virtual_runs import Staged, at, document, invoke, scenario_text
 
 from meshkit_chaos.journal import events as ev
-from meshkit_chaos.run.signals import minded
+from meshkit_chaos.run.signals import latch_signals
 
 TWO = document(scenario_text(), scenario_text().replace("leader-killed", "again"))
 
@@ -20,10 +20,10 @@ def test_a_signal_behind_the_end_of_a_run_ends_the_invocation_only(
 ) -> None:
     """The run that is over stays as it was, no other one begins, and every document is written."""
     before = [signal.getsignal(one) for one in signal.Signals]
-    with minded() as signals:
+    with latch_signals() as signals:
         staged = Staged(interfere=at(ev.RunFinished, lambda run: signal.raise_signal(number)))
-        ended = invoke(tmp_path / "out", TWO, staged=staged, stopped=signals.stopped)
-    assert signals.stopped() == f"{number.name} received"
+        ended = invoke(tmp_path / "out", TWO, staged=staged, stopped=signals.stop_reason)
+    assert signals.stop_reason() == f"{number.name} received"
     assert ended.told == golden
     assert ended.code == 2
     assert {"junit.xml", "verdict.json", "summary.md", "report.html"} <= {path.name for path in ended.out.iterdir()}
@@ -33,7 +33,7 @@ def test_a_signal_behind_the_end_of_a_run_ends_the_invocation_only(
 
 def test_a_signal_just_before_a_run_ends_it_at_once(tmp_path: Path, golden) -> None:
     """What came while the run was being made ready is the first thing that it hears: nothing is injected."""
-    with minded():
+    with latch_signals():
         signal.raise_signal(signal.SIGTERM)
         ended = invoke(tmp_path / "out")
     assert ended.told == golden
@@ -50,9 +50,9 @@ def test_a_second_signal_does_not_end_the_rollback(tmp_path: Path) -> None:
         twice(run, entry)
         again(run, entry)
 
-    with minded() as signals:
+    with latch_signals() as signals:
         ended = invoke(tmp_path / "out", staged=Staged(interfere=interfere))
-    assert (ended.code, signals.stopped()) == (2, "")
+    assert (ended.code, signals.stop_reason()) == (2, "")
     assert "environment.verified" in (ended.out / "runs" / "leader-killed" / "001" / "journal.jsonl").read_text(
         encoding="utf-8"
     )

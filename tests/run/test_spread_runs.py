@@ -10,10 +10,10 @@ from command_lines import command, write_documents
 from virtual_runs import SECOND, Staged, document, run_virtual, scenario_text
 
 from meshkit_chaos.journal import events as ev
+from meshkit_chaos.json_codec import encode
 from meshkit_chaos.judge.verdict import Verdict
 from meshkit_chaos.plan import seed_of_night
-from meshkit_chaos.report.wording import repro
-from meshkit_chaos.slo.codec import encode
+from meshkit_chaos.report.wording import format_repro_command
 
 SPREAD = document(scenario_text(more="spread: 10s"))
 _ROUND = SECOND // 5
@@ -125,5 +125,5 @@ def test_repeats_at_one_moment_are_told(tmp_path: Path, more: tuple[str, ...], t
 
 def test_the_command_that_repeats_a_run_strikes_at_its_moment(tmp_path: Path) -> None:
     """It does not rely on the document: the window may have been given on the command line."""
-    told = repro("chaos-scenarios.yaml", run_virtual(tmp_path / "run", SPREAD, seed=1).verdict)
+    told = format_repro_command("chaos-scenarios.yaml", run_virtual(tmp_path / "run", SPREAD, seed=1).verdict)
     assert told == "meshkit-chaos run leader-killed --file chaos-scenarios.yaml --seed 1 --moment 6180ms"

@@ -9,13 +9,13 @@ import pytest
 from msgspec import structs
 from virtual_runs import Staged, document, run_virtual, scenario_text
 
+from fake_machine import FakeMachine, Load
 from meshkit_chaos.environments.kinds.simulated.environment import Misbehaviour
 from meshkit_chaos.faults import LeverName
-from meshkit_chaos.faults.conditions import NOT_MEASURED
+from meshkit_chaos.faults.member_conditions import NOT_MEASURED
 from meshkit_chaos.journal import events as ev
 from meshkit_chaos.judge.judge import judge
-from meshkit_chaos.judge.machine import shortages
-from staged_machine import Load, StagedMachine
+from meshkit_chaos.judge.resource_shortages import find_shortages
 
 WRITES = """
 version: 1
@@ -91,7 +91,7 @@ def test_a_member_shows_one_wrong_certificate_at_a_time(tmp_path: Path) -> None:
         ("io-pressure, with: {operations: 20}", Load(swapping=0.9), set()),
         ("memory-pressure, with: {left: 8mb}", Load(swapping=0.9, free=0.1), set()),
         ("io-pressure, with: {operations: 20}", Load(others=0.95), {"processor"}),
-        ("cpu-pressure, with: {share: 50%}", Load(host=0.5), {"processor"}),
+        ("cpu-pressure, with: {share: 50%}", Load(stolen=0.5), {"processor"}),
     ],
 )
 def test_waiting_that_a_limit_causes_is_not_blamed_on_the_machine(
@@ -100,14 +100,14 @@ def test_waiting_that_a_limit_causes_is_not_blamed_on_the_machine(
     """A shortage of another resource still is, and so is CPU time that the host takes away."""
     held: list[ev.AnyEvent] = []
     staged = Staged(
-        machine=lambda clock: StagedMachine(clock, lambda _: load if len(held) == 1 else Load()),
+        machine=lambda clock: FakeMachine(clock, lambda _: load if len(held) == 1 else Load()),
         interfere=lambda _, entry: (
             held.append(entry.event) if isinstance(entry.event, ev.FaultInjected | ev.RevertDone) else None
         ),
     )
     steps = f"[{{fault: {fault}, target: {{count: 1}}, hold: 5s}}]"
     text = document(scenario_text(steps=steps, objectives="[{stay: one-leader, during: hold}]"))
-    assert {one.resource for one in shortages(run_virtual(tmp_path / "run", text, staged=staged).record)} == blamed
+    assert {one.resource for one in find_shortages(run_virtual(tmp_path / "run", text, staged=staged).record)} == blamed
 
 
 def test_a_start_that_pressure_prevents_is_repeated_when_that_is_lifted(tmp_path: Path) -> None:

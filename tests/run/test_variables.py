@@ -11,8 +11,8 @@ from pathlib import Path
 from command_lines import command, write_documents
 from virtual_runs import ENVIRONMENT
 
-from meshkit_chaos.environments.resolving import with_variables
-from meshkit_chaos.journal.reading import read_record
+from meshkit_chaos.environments.template_values import with_variables
+from meshkit_chaos.journal.record_reader import read_record
 from meshkit_chaos.scenario.load import load_environment
 
 WITH_VARIABLES = ENVIRONMENT + 'vars: {lease: "8", heartbeat: "1"}\n'

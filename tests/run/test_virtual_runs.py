@@ -13,7 +13,7 @@ import pytest
 from virtual_runs import ENVIRONMENT, RUN, Ran, Staged, described, document, plan_of, run_virtual, scenario_text
 
 from meshkit_chaos.environments.kinds.simulated.environment import SimulatedEnvironment
-from meshkit_chaos.environments.virtual_time import VirtualClock, VirtualTimeLoop, run_virtually
+from meshkit_chaos.environments.virtual_time import VirtualClock, VirtualTimeLoop, run_in_virtual_time
 from meshkit_chaos.errors import JournalUnwritable
 from meshkit_chaos.execution.targets import sampler_for
 from meshkit_chaos.faults import MemberState
@@ -111,10 +111,10 @@ def test_nothing_can_be_announced_behind_the_end(tmp_path: Path) -> None:
         deploys=True,
         make_sampler=lambda: sampler_for(plan, mesh, clock),
     )
-    assert run_virtually(loop, engine.run()) == "completed"
+    assert run_in_virtual_time(loop, engine.run()) == "completed"
     late = ev.FaultIntended(node="late", fault="kill", members=(), calls=(), undo=(), deadline=0)
     with pytest.raises(JournalUnwritable):
-        engine.fact(late, sync=True)
+        engine.emit(late, sync=True)
     journal.close()
     assert isinstance(read_journal(tmp_path / "run")[0][-1].event, ev.RunFinished)
 
@@ -205,7 +205,7 @@ def test_a_fault_holds_its_members_from_its_intent_on(tmp_path: Path) -> None:
     with Journal.create(tmp_path / "run", clock) as journal:
         journal.follow(look)
         engine = Engine(plan, mesh, journal, clock, deploys=True, make_sampler=lambda: sampler_for(plan, mesh, clock))
-        assert run_virtually(loop, engine.run()) == "completed"
+        assert run_in_virtual_time(loop, engine.run()) == "completed"
     assert [len(members) for members in held] == [1]
 
 

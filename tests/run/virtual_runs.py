@@ -19,19 +19,19 @@ from meshkit_chaos.campaign.campaign import Campaign, RunOf, run_campaign
 from meshkit_chaos.cli.outcome import show
 from meshkit_chaos.clock import Clock, ManualClock
 from meshkit_chaos.environments.kinds.simulated.environment import Misbehaviour, SimulatedEnvironment
-from meshkit_chaos.environments.virtual_time import VirtualClock, VirtualTimeLoop, run_virtually
+from meshkit_chaos.environments.virtual_time import VirtualClock, VirtualTimeLoop, run_in_virtual_time
 from meshkit_chaos.execution.reports import report_results
 from meshkit_chaos.execution.targets import sampler_for
 from meshkit_chaos.faults import LeverName
 from meshkit_chaos.journal import events as ev
-from meshkit_chaos.journal.reading import read_record
 from meshkit_chaos.journal.record import Record
+from meshkit_chaos.journal.record_reader import read_record
 from meshkit_chaos.judge.judge import judge
 from meshkit_chaos.judge.verdict import Verdict
-from meshkit_chaos.measure.machine import MachineSource
+from meshkit_chaos.measure.machine_load import MachineSource
 from meshkit_chaos.plan import Plan, capabilities_of, make_plan
-from meshkit_chaos.run.runner import Order, run_once
-from meshkit_chaos.run.sampling import FLUSH_IN_VIRTUAL_TIME_S
+from meshkit_chaos.run.runner import RunRequest, run_once
+from meshkit_chaos.run.sample_collection import FLUSH_IN_VIRTUAL_TIME_S
 from meshkit_chaos.scenario.environment import EnvironmentDescription
 from meshkit_chaos.scenario.load import load_environment, load_scenarios
 from meshkit_chaos.scenario.model import Scenario, ScenarioFile
@@ -155,7 +155,7 @@ class Staged:
         self.environment = _Rewritten(
             plan.environment, clock, marker=run.run, misbehaviour=self.misbehaviour, pages=self.pages, now=self.loop.time
         )
-        order = Order(
+        order = RunRequest(
             run=run.run,
             plan=plan,
             folder=run.folder,
@@ -171,9 +171,9 @@ class Staged:
             watched=False,
             flush_every_s=FLUSH_IN_VIRTUAL_TIME_S,
         )
-        run_virtually(self.loop, self._work(order, clock))
+        run_in_virtual_time(self.loop, self._work(order, clock))
 
-    async def _work(self, order: Order, clock: VirtualClock) -> ev.Outcome:
+    async def _work(self, order: RunRequest, clock: VirtualClock) -> ev.Outcome:
         self.before(self.mesh)
         if not self.deployed:
             await self.mesh.deploy()

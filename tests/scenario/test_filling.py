@@ -11,45 +11,45 @@ import pytest
 from pydantic_core import SchemaValidator
 
 import meshkit_chaos
-from meshkit_chaos.gate import grammar as gate_grammar
-from meshkit_chaos.gate.grammar import NightlyText
+from meshkit_chaos.config.field_defaults import FieldBinding, build_value, field_default, to_yaml_value
+from meshkit_chaos.config.strict_model import StrictModel, annotation_of, core_schema_of
+from meshkit_chaos.gate import file_grammar as gate_grammar
+from meshkit_chaos.gate.file_grammar import NightlyText
 from meshkit_chaos.gate.policy import Nightly
-from meshkit_chaos.scenario import grammar_world
-from meshkit_chaos.scenario.filling import Fills, as_written, filled, usual
-from meshkit_chaos.scenario.grammar import TargetText
-from meshkit_chaos.scenario.grammar_model import Strict, annotation_of, schema_of
-from meshkit_chaos.scenario.kinds.table import KINDS, document_of
+from meshkit_chaos.scenario.grammar import scenario_tests
+from meshkit_chaos.scenario.grammar.scenarios import TargetText
+from meshkit_chaos.scenario.kinds.registry import KINDS, file_format_of
 from meshkit_chaos.scenario.model import Target
 from meshkit_chaos.slo import Duration, Ratio
 
-GRAMMARS = (gate_grammar, grammar_world, *map(document_of, KINDS))  # they import all others
+GRAMMARS = (gate_grammar, scenario_tests, *map(file_format_of, KINDS))  # they import all others
 
 
-def below(model: type[Strict]) -> Iterator[type[Strict]]:
+def below(model: type[StrictModel]) -> Iterator[type[StrictModel]]:
     for one in model.__subclasses__():
         yield one
         yield from below(one)
 
 
-def bound() -> Iterator[tuple[str, Any, Fills]]:
+def bound() -> Iterator[tuple[str, Any, FieldBinding]]:
     """Every key that fills a field, with its place and its type."""
-    shipped = {one for one in below(Strict) if one.__module__.startswith("meshkit_chaos.")}  # other tests add kinds
+    shipped = {one for one in below(StrictModel) if one.__module__.startswith("meshkit_chaos.")}  # other tests add kinds
     for model in sorted(shipped, key=lambda one: one.__name__):
         for name, info in model.model_fields.items():
-            if isinstance(info.json_schema_extra, Fills):
+            if isinstance(info.json_schema_extra, FieldBinding):
                 yield f"{model.__name__}.{name}", annotation_of(model, name), info.json_schema_extra
 
 
 def test_what_is_said_replaces_a_default_and_only_that() -> None:
     """Of a nightly that names its zone, the zone is the document's and the grace the usual one."""
     text = NightlyText.model_validate({"cron": "0 2 * * *", "timezone": "Europe/Berlin"})
-    assert filled(Nightly, text, cron=text.cron) == Nightly(cron="0 2 * * *", timezone="Europe/Berlin")
+    assert build_value(Nightly, text, cron=text.cron) == Nightly(cron="0 2 * * *", timezone="Europe/Berlin")
 
 
 def test_a_field_that_is_given_counts_for_more_than_the_text() -> None:
     """Whoever fills a value can give a field another meaning; lists of a document are tuples in a value."""
     text = TargetText.model_validate({"names": ["a", "b"], "same": True})
-    assert filled(Target, text, same=False) == Target(names=("a", "b"))
+    assert build_value(Target, text, same=False) == Target(names=("a", "b"))
 
 
 @pytest.mark.parametrize(
@@ -66,7 +66,7 @@ def test_a_field_that_is_given_counts_for_more_than_the_text() -> None:
 )
 def test_readers_see_a_default_as_they_would_write_it(default: object, written: object) -> None:
     """A schema shows durations, shares and lists in the words of a document."""
-    assert as_written(default) == written
+    assert to_yaml_value(default) == written
 
 
 def test_a_default_that_is_shown_is_read_as_that_default() -> None:
@@ -76,9 +76,9 @@ def test_a_default_that_is_shown_is_read_as_that_default() -> None:
         schema: dict[str, Any] = {}
         fills(schema)
         if "default" in schema:
-            found = SchemaValidator(schema_of(annotation)).validate_python(schema["default"])
+            found = SchemaValidator(core_schema_of(annotation)).validate_python(schema["default"])
             read[place] = tuple(found) if isinstance(found, list) else found
-            defaults[place] = usual(getattr(fills.kind, fills.name))
+            defaults[place] = field_default(getattr(fills.kind, fills.name))
     assert read == defaults
     assert "NightlyText.grace" in read
 

@@ -12,10 +12,10 @@ import pytest
 from following import followed
 from test_scenario_documents import lab, load
 
-from meshkit_chaos.deliver.load import load_routing
 from meshkit_chaos.errors import Problem
-from meshkit_chaos.gate.load import load_overrides, load_policy
-from meshkit_chaos.scenario.lint_names import Labels
+from meshkit_chaos.gate.policy_loader import load_overrides, load_policy
+from meshkit_chaos.notify.routes_loader import load_routing
+from meshkit_chaos.scenario.lint.label_names import ScenarioLabels
 
 TESTS: Final = Path(__file__).parents[1]
 MOST_STEPS: Final = 20
@@ -68,7 +68,7 @@ def told(text: str, file: Path, folder: Path) -> tuple[Problem, ...]:
         case "overrides":
             return load_overrides(data, path=file.name, now=NOW).problems
         case "notify":
-            return load_routing(data, path=file.name, labels=Labels(owners=("mesh-team",))).problems
+            return load_routing(data, path=file.name, labels=ScenarioLabels(owners=("mesh-team",))).problems
     own = folder / file.name
     own.write_text(text, encoding="utf-8")
     if (page := file.with_suffix(".prom")).exists():

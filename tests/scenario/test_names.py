@@ -8,7 +8,14 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from meshkit_chaos.scenario.names import alike, any_same, name_key, name_like, one_spelling, same_name
+from meshkit_chaos.scenario.names import (
+    are_similar_names,
+    first_spellings,
+    have_common_name,
+    name_key,
+    name_matches_glob,
+    same_name,
+)
 
 
 @pytest.mark.parametrize(
@@ -31,7 +38,7 @@ from meshkit_chaos.scenario.names import alike, any_same, name_key, name_like, o
 def test_people_say_that_it_is_one_name(one: str, other: str) -> None:
     """Case, letter forms, kinds of blanks and what nobody sees make no difference."""
     assert same_name(one, other)
-    assert not alike(one, other)
+    assert not are_similar_names(one, other)
 
 
 @pytest.mark.parametrize(
@@ -49,15 +56,15 @@ def test_people_say_that_it_is_one_name(one: str, other: str) -> None:
 def test_where_it_is_not_sure_it_is_asked(one: str, other: str) -> None:
     """Marks, signs and the order of words may tell two teams apart, or be a slip."""
     assert not same_name(one, other)
-    assert alike(one, other)
-    assert alike(other, one)
+    assert are_similar_names(one, other)
+    assert are_similar_names(other, one)
 
 
 @pytest.mark.parametrize(("one", "other"), [("anna", "hanna"), ("team-1", "team-2"), ("कि", "कु"), ("-", "_"), ("", "a")])
 def test_names_of_two(one: str, other: str) -> None:
     """Letters, numbers and vowels tell people apart."""
     assert not same_name(one, other)
-    assert not alike(one, other)
+    assert not are_similar_names(one, other)
 
 
 @given(st.text(max_size=20), st.sampled_from(["NFC", "NFD", "NFKC", "NFKD"]))
@@ -70,9 +77,9 @@ def test_a_key_is_the_same_for_every_form(name: str, form: str) -> None:
 
 def test_sets_and_globs_of_names() -> None:
     """What selects by name does so however it is spelt; of several spellings the first is shown."""
-    assert any_same(["a", "Mesh"], ["mesh"])
-    assert not any_same(["a"], ["b"])
-    assert not any_same([], ["b"])
-    assert name_like("Jörg\N{NO-BREAK SPACE}Weiß", "jörg w*")
-    assert not name_like("Jörg", "w*")
-    assert one_spelling(["Mesh", "mesh", "core"]) == {"mesh": "Mesh", "core": "core"}
+    assert have_common_name(["a", "Mesh"], ["mesh"])
+    assert not have_common_name(["a"], ["b"])
+    assert not have_common_name([], ["b"])
+    assert name_matches_glob("Jörg\N{NO-BREAK SPACE}Weiß", "jörg w*")
+    assert not name_matches_glob("Jörg", "w*")
+    assert first_spellings(["Mesh", "mesh", "core"]) == {"mesh": "Mesh", "core": "core"}

@@ -7,8 +7,8 @@ import json
 import pytest
 
 from meshkit_chaos.errors import Problem
-from meshkit_chaos.promql import labels_of
-from meshkit_chaos.scenario.exported import Exported
+from meshkit_chaos.promql import make_labels
+from meshkit_chaos.scenario.lint.exported_metrics import ExportedSeries
 from meshkit_chaos.scenario.load import load_environment, load_scenarios
 
 ENVIRONMENT = """version: 1
@@ -32,17 +32,17 @@ scenarios:
     steps: [{fault: kill, target: {count: 1}, hold: 1s}]
     objectives: [{converge: watched, within: 20s}]
 """
-PAGE = Exported.of(
+PAGE = ExportedSeries.from_labels(
     [
-        labels_of("x", {"a": "1", "b": "1"}),
-        labels_of("x", {"a": "2", "b": "2"}),
-        labels_of("peer", {"member": "p", "job": "own"}),
+        make_labels("x", {"a": "1", "b": "1"}),
+        make_labels("x", {"a": "2", "b": "2"}),
+        make_labels("peer", {"member": "p", "job": "own"}),
     ],
     where="page",
 )
 
 
-def problems(indicator: dict[str, object], *, metrics: str = DIRECT, page: Exported | None = None) -> tuple[Problem, ...]:
+def problems(indicator: dict[str, object], *, metrics: str = DIRECT, page: ExportedSeries | None = None) -> tuple[Problem, ...]:
     environment = load_environment((ENVIRONMENT % metrics).encode(), path="lab.yaml")
     assert environment.value is not None, environment.problems
     text = (SCENARIOS % json.dumps(indicator)).encode()

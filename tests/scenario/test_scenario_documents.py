@@ -9,15 +9,15 @@ import msgspec
 import pytest
 
 from golden_files import check_golden
-from meshkit_chaos.environments.refusing import refusals_there
-from meshkit_chaos.measure.exposition import Wanted, parse
+from meshkit_chaos.config.lint_rules import RULES
+from meshkit_chaos.config.problem_formatting import render_problems
+from meshkit_chaos.environments.static_rejections import find_static_rejections
+from meshkit_chaos.json_codec import decode, encode
+from meshkit_chaos.measure.exposition_parser import MetricFilter, parse_page
 from meshkit_chaos.scenario.environment import EnvironmentDescription
-from meshkit_chaos.scenario.exported import Exported
-from meshkit_chaos.scenario.load import Loaded, load_environment, load_scenarios
+from meshkit_chaos.scenario.lint.exported_metrics import ExportedSeries
+from meshkit_chaos.scenario.load import LoadResult, load_environment, load_scenarios
 from meshkit_chaos.scenario.load_tests import load_tests
-from meshkit_chaos.scenario.render import render_problems
-from meshkit_chaos.scenario.rules import RULES
-from meshkit_chaos.slo.codec import decode, encode
 
 HERE = Path(__file__).parent
 DEMO = HERE.parents[1] / "src" / "meshkit_chaos" / "demo"
@@ -40,7 +40,7 @@ def lab() -> EnvironmentDescription:
     return loaded.value
 
 
-def load(file: Path, environment: EnvironmentDescription | None) -> Loaded[Any]:
+def load(file: Path, environment: EnvironmentDescription | None) -> LoadResult[Any]:
     if file.name.endswith("-tests.yaml"):
         about = load_scenarios((DEMO / "chaos-scenarios.yaml").read_bytes(), path="x.yaml", environment=lab()).value
         if b"mesh-scenarios.yaml" in file.read_bytes():
@@ -51,10 +51,10 @@ def load(file: Path, environment: EnvironmentDescription | None) -> Loaded[Any]:
     page = file.with_suffix(".prom")
     exported = None
     if page.exists():
-        parsed = parse(page.read_bytes(), Wanted(None))
-        exported = Exported.of((labels for labels, _ in parsed.samples), where=page.name)
-    refuse = refusals_there if file.name.startswith("mc134") else None
-    return load_scenarios(file.read_bytes(), path=file.name, environment=environment, exported=exported, refuse=refuse)
+        parsed = parse_page(page.read_bytes(), MetricFilter(None))
+        exported = ExportedSeries.from_labels((labels for labels, _ in parsed.samples), where=page.name)
+    refuse = find_static_rejections if file.name.startswith("mc134") else None
+    return load_scenarios(file.read_bytes(), path=file.name, environment=environment, exported=exported, find_rejections=refuse)
 
 
 def environment_of(file: Path) -> EnvironmentDescription | None:

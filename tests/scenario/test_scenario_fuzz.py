@@ -9,9 +9,9 @@ import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
-from meshkit_chaos.scenario.load import Loaded, load_environment, load_scenarios
+from meshkit_chaos.config.problem_formatting import github_annotations, render_problems
+from meshkit_chaos.scenario.load import LoadResult, load_environment, load_scenarios
 from meshkit_chaos.scenario.load_tests import load_tests
-from meshkit_chaos.scenario.render import github_annotations, render_problems
 from thoroughness import examples
 
 HERE = Path(__file__).parent
@@ -41,7 +41,7 @@ WORDS = [
 ]
 
 
-def check(loaded: Loaded[object], data: bytes) -> None:
+def check(loaded: LoadResult[object], data: bytes) -> None:
     errors = [problem for problem in loaded.problems if problem.severity == "error"]
     assert (loaded.value is None) == bool(errors)
     lines = data.count(b"\n") + 1

@@ -9,7 +9,7 @@ import yaml
 from hypothesis import given
 from hypothesis import strategies as st
 
-from meshkit_chaos.scenario.insertion import appended, keys_at, quoted, spaced
+from meshkit_chaos.config.yaml_insertion import append_under_key, has_spaced_items, keys_at, quote_if_needed
 
 DEMO = (Path(__file__).parents[2] / "src" / "meshkit_chaos" / "demo" / "chaos-scenarios.yaml").read_text("utf-8")
 BLOCK = "- id: new\n  title: x\n"
@@ -31,7 +31,7 @@ def added_lines(before: str, after: str) -> list[str]:
 
 def test_a_scenario_goes_to_the_end_of_the_demo() -> None:
     """The demo with one more scenario differs by that scenario only, indented as its neighbours."""
-    after = appended(DEMO, "scenarios", "\n" + BLOCK)
+    after = append_under_key(DEMO, "scenarios", "\n" + BLOCK)
     assert added_lines(DEMO, after) == ["", "  - id: new", "    title: x"]
     assert after.startswith(DEMO.rstrip("\n"))
     assert yaml.safe_load(after)["scenarios"][-1] == {"id": "new", "title": "x"}
@@ -63,13 +63,13 @@ CASES = {
 def test_the_block_finds_its_place(case: str) -> None:
     """Whatever surrounds the list, the block comes behind its last item and before what follows."""
     before, after = CASES[case]
-    assert appended(before, "scenarios", BLOCK) == after
+    assert append_under_key(before, "scenarios", BLOCK) == after
     assert yaml.safe_load(after)["scenarios"][-1] == {"id": "new", "title": "x"}
 
 
 def test_line_ends_stay() -> None:
     """A document with carriage returns gets them for the new lines too."""
-    assert appended("scenarios:\r\n  - id: a\r\n", "scenarios", BLOCK).count("\r\n") == 4
+    assert append_under_key("scenarios:\r\n  - id: a\r\n", "scenarios", BLOCK).count("\r\n") == 4
 
 
 IN_BRACKETS = {
@@ -100,7 +100,7 @@ IN_BRACKETS = {
 def test_a_list_grows_as_it_is_written(case: str, mark: str, line_end: str) -> None:
     """Brackets, JSON, quoted keys, a byte order mark and the line ends of Windows stay, and the item is in the list."""
     before, after = (mark + text.replace("\n", line_end) for text in IN_BRACKETS[case])
-    assert appended(before, "scenarios", BLOCK) == after
+    assert append_under_key(before, "scenarios", BLOCK) == after
     assert yaml.safe_load(after.removeprefix("\ufeff"))["scenarios"][-1] == {"id": "new", "title": "x"}
 
 
@@ -116,18 +116,18 @@ def test_a_list_grows_as_it_is_written(case: str, mark: str, line_end: str) -> N
 def test_what_cannot_be_added_to_is_refused(written: str, said: str) -> None:
     """Where one addition would be two, or there is nothing to add to, it is refused in words."""
     with pytest.raises(ValueError, match=said):
-        appended(written, "scenarios", BLOCK)
+        append_under_key(written, "scenarios", BLOCK)
 
 
 def test_an_indicator_joins_a_mapping_in_brackets() -> None:
     """JSON gets the key as JSON."""
-    after = appended('{"indicators": {"a": {"promql": "up"}}}', "indicators", "lag:\n  promql: max(lag)\n")
+    after = append_under_key('{"indicators": {"a": {"promql": "up"}}}', "indicators", "lag:\n  promql: max(lag)\n")
     assert after == '{"indicators": {"a": {"promql": "up"}, "lag": {"promql": "max(lag)"}}}'
 
 
 def test_an_indicator_joins_the_mapping() -> None:
     """A key is appended to a mapping with the indentation of the others."""
-    after = appended(DEMO, "indicators", 'lag:\n  promql: max(lag)\n  good: "<= 1"\n')
+    after = append_under_key(DEMO, "indicators", 'lag:\n  promql: max(lag)\n  good: "<= 1"\n')
     assert added_lines(DEMO, after) == ["  lag:", "    promql: max(lag)", '    good: "<= 1"']
     assert list(yaml.safe_load(after)["indicators"]) == ["one-leader", "writes", "lag"]
 
@@ -137,13 +137,13 @@ def test_keys_and_spacing_are_seen() -> None:
     assert keys_at(DEMO, "indicators") == ("one-leader", "writes")
     assert "steady_state" in keys_at(DEMO, "defaults")
     assert keys_at(DEMO, "nothing", "there") == ()
-    assert spaced(DEMO, "scenarios")
-    assert not spaced("tests:\n  - a: 1\n  - b: 2\n", "tests")
+    assert has_spaced_items(DEMO, "scenarios")
+    assert not has_spaced_items("tests:\n  - a: 1\n  - b: 2\n", "tests")
 
 
 @given(st.text(st.characters(exclude_categories=["Cc", "Cs", "Zl", "Zp"]), min_size=1, max_size=40))
 def test_a_quoted_text_is_read_back(written: str) -> None:
     """Whatever stands in a text of one line, YAML gives it back as a text."""
     if "\ufeff" not in written and written.isprintable():
-        assert yaml.safe_load(f"- {quoted(written)}\n") == [written]
-        assert yaml.safe_load(f"a: {{b: {quoted(written)}, c: 1}}\n")["a"]["b"] == written
+        assert yaml.safe_load(f"- {quote_if_needed(written)}\n") == [written]
+        assert yaml.safe_load(f"a: {{b: {quote_if_needed(written)}, c: 1}}\n")["a"]["b"] == written

@@ -8,14 +8,14 @@ from typing import Any
 
 import pytest
 
+from meshkit_chaos.config import problem_collector
+from meshkit_chaos.config.problem_collector import Location, ProblemCollector
+from meshkit_chaos.config.yaml_nodes import parse_yaml
 from meshkit_chaos.errors import Problem
 from meshkit_chaos.faults import CATALOGUE, Fault, Parameter
-from meshkit_chaos.scenario import findings
-from meshkit_chaos.scenario.findings import At, Findings
-from meshkit_chaos.scenario.load import Loaded, load_environment, load_scenarios
+from meshkit_chaos.scenario.build.fault_parameters import validate_fault_parameters
+from meshkit_chaos.scenario.load import LoadResult, load_environment, load_scenarios
 from meshkit_chaos.scenario.model import FaultStep, ScenarioFile
-from meshkit_chaos.scenario.parameters import checked_parameters
-from meshkit_chaos.scenario.yaml_positions import compose
 from meshkit_chaos.slo import Duration
 
 DEMO = Path(__file__).parents[2] / "src" / "meshkit_chaos" / "demo"
@@ -33,7 +33,7 @@ ONE = """
 """
 
 
-def load(text: str, **more: Any) -> Loaded[ScenarioFile]:
+def load(text: str, **more: Any) -> LoadResult[ScenarioFile]:
     return load_scenarios(text.encode(), path="x.yaml", **more)
 
 
@@ -149,10 +149,12 @@ def test_parameters_follow_the_catalogue(golden) -> None:
     fault: Fault = replace(CATALOGUE["kill"], kind="slow", parameters=declared)
 
     def checked(text: str) -> tuple[dict[str, Any], list[str]]:
-        root = compose(text.encode(), path="x").root
+        root = parse_yaml(text.encode(), path="x").root
         assert root is not None
-        findings = Findings("x", root)
-        return checked_parameters(fault, root.data, at=At(findings, ())), [str(problem) for problem in findings.problems]
+        findings = ProblemCollector("x", root)
+        return validate_fault_parameters(fault, root.data, at=Location(findings, ())), [
+            str(problem) for problem in findings.problems
+        ]
 
     assert checked("delay: 5s") == ({"delay": "5s", "loss": "1%", "cores": 1.0}, [])
     assert checked("{}")[1][0] == golden
@@ -200,7 +202,7 @@ def test_many_scenarios_are_told_as_far_as_it_helps(count: int) -> None:
 
 def test_finding_the_names_that_were_meant_has_an_end(monkeypatch: pytest.MonkeyPatch) -> None:
     """Unknown names are told, however many; which one was meant is looked for until so many names were compared."""
-    monkeypatch.setattr(findings, "MOST_COMPARED", 100)
+    monkeypatch.setattr(problem_collector, "MAX_NAME_COMPARISONS", 100)
     indicators = "".join(f"  number-{number}: {{promql: sum(up), good: '== 1'}}\n" for number in range(20))
     steady = "[" + ", ".join(f"nummer-{number}" for number in range(12)) + "]"
     text = f"version: 1\nindicators:\n{indicators}defaults: {{steady_state: {{for: 1s, indicators: {steady}}}}}\nscenarios:"

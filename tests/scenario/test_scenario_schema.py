@@ -9,19 +9,19 @@ from typing import Any, get_args
 import pytest
 from jsonschema import Draft7Validator
 
-from meshkit_chaos.scenario.load import Loaded, load_environment, load_scenarios
+from meshkit_chaos.config.lint_rules import RULES
+from meshkit_chaos.config.yaml_nodes import parse_yaml
+from meshkit_chaos.scenario.load import LoadResult, load_environment, load_scenarios
 from meshkit_chaos.scenario.load_tests import load_tests
-from meshkit_chaos.scenario.reference import grammar_reference, rules_reference
-from meshkit_chaos.scenario.rules import RULES
+from meshkit_chaos.scenario.reference_pages import grammar_reference, rules_reference
 from meshkit_chaos.scenario.schema import DocumentKind, json_schema
-from meshkit_chaos.scenario.yaml_positions import compose
 
 HERE = Path(__file__).parent
 ROOT = HERE.parents[1]
 DEMO = [ROOT / "src" / "meshkit_chaos" / "demo" / name for name in ("chaos-scenarios.yaml", "etcd-lab.yaml")]
 STARTER = [ROOT / "src" / "meshkit_chaos" / "starter" / name for name in ("chaos-scenarios.test.yaml", "simulated-mesh.yaml")]
 GOOD = [*sorted((HERE / "good").glob("*.yaml")), *DEMO, *STARTER]
-LOADERS: dict[DocumentKind, Callable[..., Loaded[Any]]] = {
+LOADERS: dict[DocumentKind, Callable[..., LoadResult[Any]]] = {
     "scenarios": load_scenarios,
     "environment": load_environment,
     "tests": load_tests,
@@ -42,7 +42,7 @@ def document_of(file: Path) -> DocumentKind:
 
 
 def problems_of(file: Path) -> list[Any]:
-    root = compose(file.read_bytes(), path=file.name).root
+    root = parse_yaml(file.read_bytes(), path=file.name).root
     assert root is not None
     return list(Draft7Validator(json_schema(document_of(file))).iter_errors(root.data))
 
@@ -116,5 +116,5 @@ def test_rules_are_a_clean_table() -> None:
 def test_the_schema_and_the_loader_agree_on_good_documents() -> None:
     """What the schema accepts of the good documents, the loader accepts too."""
     for file in GOOD:
-        load: Callable[..., Loaded[Any]] = LOADERS[document_of(file)]
+        load: Callable[..., LoadResult[Any]] = LOADERS[document_of(file)]
         assert load(file.read_bytes(), path=file.name).value is not None

@@ -5,7 +5,14 @@ from __future__ import annotations
 import pytest
 import yaml
 
-from meshkit_chaos.scenario.sketch import Demand, Sketch, read_demand, read_fault, read_id, read_target
+from meshkit_chaos.scenario.new_scenario_text import (
+    ObjectiveSketch,
+    ScenarioSketch,
+    parse_objective,
+    parse_target,
+    validate_fault_name,
+    validate_new_scenario_id,
+)
 from meshkit_chaos.slo import Band, Duration
 
 KNOWN: dict[str, tuple[str, Band] | None] = {
@@ -19,17 +26,17 @@ FIVE = Duration.parse("5s")
 @pytest.mark.parametrize(
     ("written", "demand"),
     [
-        ("one-leader within 5s", Demand(form="converge", indicator="one-leader", within=FIVE)),
-        ("writes within 5s of the revert", Demand(form="recover", indicator="writes", within=FIVE)),
-        ("writes during baseline", Demand(form="stay", indicator="writes", phase="baseline")),
-        ("sum(is_leader) == 1 within 5s", Demand(form="converge", indicator="one-leader", within=FIVE)),
+        ("one-leader within 5s", ObjectiveSketch(form="converge", indicator="one-leader", within=FIVE)),
+        ("writes within 5s of the revert", ObjectiveSketch(form="recover", indicator="writes", within=FIVE)),
+        ("writes during baseline", ObjectiveSketch(form="stay", indicator="writes", phase="baseline")),
+        ("sum(is_leader) == 1 within 5s", ObjectiveSketch(form="converge", indicator="one-leader", within=FIVE)),
         (
             "max(lag) <= 2 within 5s",
-            Demand(form="converge", indicator="lag-2", query="max(lag)", band=Band.parse("<= 2"), within=FIVE),
+            ObjectiveSketch(form="converge", indicator="lag-2", query="max(lag)", band=Band.parse("<= 2"), within=FIVE),
         ),
         (
             'sum(shards{state="ok"})  between 3 and 5  during hold',
-            Demand(
+            ObjectiveSketch(
                 form="stay",
                 indicator="shards",
                 query='sum(shards{state="ok"})',
@@ -39,13 +46,13 @@ FIVE = Duration.parse("5s")
         ),
         (
             "count(up == 1) >= 2 within 5s",
-            Demand(form="converge", indicator="up", query="count(up == 1)", band=Band.parse(">= 2"), within=FIVE),
+            ObjectiveSketch(form="converge", indicator="up", query="count(up == 1)", band=Band.parse(">= 2"), within=FIVE),
         ),
     ],
 )
-def test_an_objective_in_words(written: str, demand: Demand) -> None:
+def test_an_objective_in_words(written: str, demand: ObjectiveSketch) -> None:
     """An objective is read from one line; an indicator that the document has is used again."""
-    assert read_demand(written, KNOWN) == demand
+    assert parse_objective(written, KNOWN) == demand
 
 
 @pytest.mark.parametrize(
@@ -63,14 +70,14 @@ def test_an_objective_in_words(written: str, demand: Demand) -> None:
 def test_what_is_no_objective_is_told(written: str, said: str) -> None:
     """What cannot be read is told with what was expected."""
     with pytest.raises(ValueError, match=said):
-        read_demand(written, KNOWN)
+        parse_objective(written, KNOWN)
 
 
 def test_targets_become_yaml() -> None:
     """Each key of a target is read with its own kind of value."""
-    assert read_target(["role=leader"]) == {"role": "leader"}
-    assert read_target(["names=a, b-1", "count=2"]) == {"names": "[a, b-1]", "count": "2"}
-    assert read_target(["share=30%", "not_role=leader"]) == {"share": "30%", "not_role": "leader"}
+    assert parse_target(["role=leader"]) == {"role": "leader"}
+    assert parse_target(["names=a, b-1", "count=2"]) == {"names": "[a, b-1]", "count": "2"}
+    assert parse_target(["share=30%", "not_role=leader"]) == {"share": "30%", "not_role": "leader"}
 
 
 @pytest.mark.parametrize(
@@ -88,34 +95,34 @@ def test_targets_become_yaml() -> None:
 def test_what_is_no_target_is_told(written: list[str], said: str) -> None:
     """A wrong target is told with what was expected."""
     with pytest.raises(ValueError, match=said):
-        read_target(written)
+        parse_target(written)
 
 
 def test_names_are_checked(golden) -> None:
     """Faults are those of the catalogue; an id must be one, and free."""
-    assert read_fault("kill") == "kill"
+    assert validate_fault_name("kill") == "kill"
     with pytest.raises(ValueError) as raised:
-        read_fault("pasue")
+        validate_fault_name("pasue")
     assert str(raised.value) == golden
     with pytest.raises(ValueError, match="known: kill"):
-        read_fault("earthquake")
-    assert read_id("a-1", ["a"]) == "a-1"
+        validate_fault_name("earthquake")
+    assert validate_new_scenario_id("a-1", ["a"]) == "a-1"
     with pytest.raises(ValueError, match="already"):
-        read_id("a", ["a"])
+        validate_new_scenario_id("a", ["a"])
     with pytest.raises(ValueError) as raised:
-        read_id("A B", [])
+        validate_new_scenario_id("A B", [])
     assert str(raised.value) == golden
 
 
 def test_a_sketch_is_written_as_yaml() -> None:
     """The text is a scenario; what the document's defaults do not say, it says itself."""
-    sketch = Sketch(
+    sketch = ScenarioSketch(
         id="two-killed",
         title="Two: gone",
         fault="kill",
         target={"count": "2"},
         hold=FIVE,
-        demands=(read_demand("max(lag) <= 2 within 5s", KNOWN), read_demand("writes during hold", KNOWN)),
+        objectives=(parse_objective("max(lag) <= 2 within 5s", KNOWN), parse_objective("writes during hold", KNOWN)),
     )
     assert yaml.safe_load(sketch.text(steady_state=True)) == [
         {
@@ -128,4 +135,4 @@ def test_a_sketch_is_written_as_yaml() -> None:
         }
     ]
     assert "steady_state" not in sketch.text(steady_state=False)
-    assert [yaml.safe_load(text) for text in sketch.indicators()] == [{"lag-2": {"promql": "max(lag)", "good": "<= 2"}}]
+    assert [yaml.safe_load(text) for text in sketch.indicators_yaml()] == [{"lag-2": {"promql": "max(lag)", "good": "<= 2"}}]

@@ -10,7 +10,7 @@ from msgspec import structs
 from meshkit_chaos.faults import CATALOGUE
 from meshkit_chaos.scenario.load import load_scenarios
 from meshkit_chaos.scenario.model import Scenario
-from meshkit_chaos.scenario.to_yaml import used_indicators, written_scenario
+from meshkit_chaos.scenario.to_yaml import scenario_to_yaml, used_indicators
 
 ROOT = Path(__file__).parents[2]
 FILES = sorted(
@@ -38,9 +38,9 @@ def needed(scenario: Scenario) -> Scenario:
 def test_what_is_written_is_read_as_it_was(file: Path) -> None:
     """Every scenario of every good document comes back, with the indicators that it needs; twice written is the same text."""
     for scenario in map(needed, read(file.read_text(encoding="utf-8"))):
-        text = written_scenario(scenario, environment="mesh.yaml")
+        text = scenario_to_yaml(scenario, environment="mesh.yaml")
         assert read(text) == (scenario,)
-        assert written_scenario(*read(text), environment="mesh.yaml") == text
+        assert scenario_to_yaml(*read(text), environment="mesh.yaml") == text
 
 
 SEQUENCE = """version: 1
@@ -72,4 +72,4 @@ def test_every_fault_is_written(kind: str) -> None:
     """The example of each kind of fault, in a sequence of steps of every kind."""
     example = "\n".join(f"      {line}" for line in CATALOGUE[kind].example.splitlines())
     (scenario,) = read(SEQUENCE.replace("EXAMPLE", example))
-    assert read(written_scenario(scenario, environment=None)) == (scenario,)
+    assert read(scenario_to_yaml(scenario, environment=None)) == (scenario,)

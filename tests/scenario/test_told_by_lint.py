@@ -7,11 +7,11 @@ import re
 
 import pytest
 
-from meshkit_chaos.environments import refusing as of_runs
-from meshkit_chaos.environments.refusing import refusals_there
+from meshkit_chaos.environments import static_rejections as of_runs
+from meshkit_chaos.environments.static_rejections import find_static_rejections
 from meshkit_chaos.errors import CannotRun
 from meshkit_chaos.plan import capabilities_of, make_plan
-from meshkit_chaos.plan import refusing as of_plans
+from meshkit_chaos.plan import feasibility as of_plans
 from meshkit_chaos.scenario.environment import EnvironmentDescription
 from meshkit_chaos.scenario.load import load_environment, load_scenarios
 
@@ -110,7 +110,7 @@ scenarios:
 def test_what_a_run_would_refuse_is_an_error_of_lint(name: str) -> None:
     """Each refusal is an error at a line of the document, with a hint; the same scenario with a plain kill has none."""
     environment, text = documents(*REFUSED[name])
-    told = load_scenarios(text, path="x.yaml", environment=environment, refuse=refusals_there)
+    told = load_scenarios(text, path="x.yaml", environment=environment, find_rejections=find_static_rejections)
     assert told.value is None
     assert all(problem.line and problem.hint for problem in told.errors), told.errors
 
@@ -119,7 +119,7 @@ def test_what_a_run_would_refuse_is_an_error_of_lint(name: str) -> None:
 def test_what_lint_admits_can_be_planned(environment: str, indicator: str) -> None:
     """Where lint says nothing, a plan is made."""
     described, text = documents(environment, indicator, KILL)
-    told = load_scenarios(text, path="x.yaml", environment=described, refuse=refusals_there)
+    told = load_scenarios(text, path="x.yaml", environment=described, find_rejections=find_static_rejections)
     assert told.problems == ()
     assert told.value is not None
     make_plan(told.value.scenarios[0], described, capabilities_of(described), seed=1)
@@ -132,7 +132,7 @@ def test_what_lint_admits_can_be_planned(environment: str, indicator: str) -> No
 def test_what_no_attached_mesh_can_do_is_told_as_that(fault: str, where: str, golden) -> None:
     """No lever that the grammar refuses is asked for: the hint names the kind of environment that has it."""
     environment, text = documents(ATTACHED, SCRAPED, f"{{fault: {fault}, target: {{count: 1}}, hold: 3s}}")
-    (problem,) = load_scenarios(text, path="x.yaml", environment=environment, refuse=refusals_there).errors
+    (problem,) = load_scenarios(text, path="x.yaml", environment=environment, find_rejections=find_static_rejections).errors
     assert "`levers`" not in problem.hint
     assert problem.hint == golden
     assert where in problem.hint
@@ -176,7 +176,7 @@ def test_members_are_counted_not_faults(steps: str, radius: int, said: str) -> N
     """A member that a fault has taken away cannot be taken again: that is told, and not that one member were two."""
     environment, text = documents(SIMULATED, SCRAPED, steps)
     text = text.replace(b"    objectives", b"    blast_radius: {members: %d}\n    objectives" % radius)
-    told = load_scenarios(text, path="x.yaml", environment=environment, refuse=refusals_there)
+    told = load_scenarios(text, path="x.yaml", environment=environment, find_rejections=find_static_rejections)
     assert len(told.errors) == bool(said), told.errors
     assert all(said in problem.message for problem in told.errors)
     assert said.startswith("2 members") or told.problems == told.errors

@@ -16,19 +16,19 @@ from hostile_texts import FEW_VALUES, REFUSED_EARLY
 from hypothesis import given
 from hypothesis import strategies as st
 
-from meshkit_chaos.scenario import yaml_positions
-from meshkit_chaos.scenario.yaml_positions import Node, compose
+from meshkit_chaos.config import yaml_nodes
+from meshkit_chaos.config.yaml_nodes import YamlNode, parse_yaml
 
 
 def data_of(text: str) -> Any:
-    composed = compose(text.encode(), path="x.yaml")
+    composed = parse_yaml(text.encode(), path="x.yaml")
     assert composed.problems == ()
     assert composed.root is not None
     return composed.root.data
 
 
 def told(data: bytes) -> list[str]:
-    return [f"{problem.line}:{problem.column} {problem.rule}" for problem in compose(data, path="x.yaml").problems]
+    return [f"{problem.line}:{problem.column} {problem.rule}" for problem in parse_yaml(data, path="x.yaml").problems]
 
 
 @pytest.mark.parametrize(
@@ -50,7 +50,7 @@ def test_scalars_are_what_yaml_1_2_says(text: str, value: object) -> None:
 def test_every_key_and_value_has_its_place() -> None:
     """Lines and columns count from 1, in characters."""
     text = "é: 😀\nlist:\n  - a\n  - {k: v}\n"
-    root = compose(text.encode(), path="x").root
+    root = parse_yaml(text.encode(), path="x").root
     assert root is not None
     assert root.keys == {"é": (1, 1), "list": (2, 1)}
     item = root.child("list")
@@ -71,7 +71,7 @@ def test_aliases_stand_for_what_they_name() -> None:
 
 def test_a_byte_order_mark_is_no_content() -> None:
     """A UTF-8 byte order mark at the start is not part of the text and moves no column."""
-    composed = compose(b"\xef\xbb\xbfa: 1\na: 2", path="x")
+    composed = parse_yaml(b"\xef\xbb\xbfa: 1\na: 2", path="x")
     assert [(problem.line, problem.column) for problem in composed.problems] == [(2, 1)]
 
 
@@ -108,7 +108,7 @@ class Counted:
     def __init__(self, text: str) -> None:
         self.events = 0
         self._stream = StringIO(text)
-        self._loader = yaml_positions.Loader(self._stream)
+        self._loader = yaml_nodes.Loader(self._stream)
 
     def get_event(self) -> Any:
         self.events += 1
@@ -121,16 +121,16 @@ class Counted:
 
 def work(text: str) -> tuple[Counted, int, list[tuple[int, int]]]:
     """What reading a text took: the loader, the nodes that were made, and the places of what was refused."""
-    loader, composer = Counted(text), yaml_positions._Composer(path="x.yaml")
-    with contextlib.suppress(yaml.YAMLError, yaml_positions._GivenUpError):
-        composer.document(loader)
-    return loader, composer.nodes, [(problem.line, problem.column) for problem in composer.problems]
+    loader, composer = Counted(text), yaml_nodes._TreeBuilder(path="x.yaml")
+    with contextlib.suppress(yaml.YAMLError, yaml_nodes._ParseAbortedError):
+        composer.build_tree(loader)
+    return loader, composer.node_count, [(problem.line, problem.column) for problem in composer.problems]
 
 
 @pytest.mark.parametrize("name", REFUSED_EARLY)
 def test_what_follows_a_refusal_costs_nothing(name: str, monkeypatch: pytest.MonkeyPatch) -> None:
     """Twice as much of what hurts takes not one event, node or character more, and is refused at the same place."""
-    monkeypatch.setattr(yaml_positions, "MOST_NODES", 5_000)  # the same limit, reached sooner
+    monkeypatch.setattr(yaml_nodes, "MAX_NODES", 5_000)  # the same limit, reached sooner
     text = REFUSED_EARLY[name].text
     small = 300 if name == "block mappings" else 20_000
     once, nodes, places = work(text(small))
@@ -150,8 +150,8 @@ def test_a_long_value_is_one_value(name: str) -> None:
 
 def test_a_document_that_is_too_large_is_not_parsed(monkeypatch: pytest.MonkeyPatch) -> None:
     """Its size is looked at first, and the place told is the limit's."""
-    monkeypatch.setattr(yaml_positions, "Loader", None)  # whoever would parse fails
-    (problem,) = compose(b"a: b\n" * 400_001, path="x.yaml").problems
+    monkeypatch.setattr(yaml_nodes, "Loader", None)  # whoever would parse fails
+    (problem,) = parse_yaml(b"a: b\n" * 400_001, path="x.yaml").problems
     assert (problem.rule, problem.line, problem.column) == ("MC004", 400_001, 1)
 
 
@@ -194,7 +194,7 @@ VALUES = st.recursive(
 @given(VALUES)
 def test_json_is_yaml(value: object) -> None:
     """Whatever JSON writes reads as the same value."""
-    composed = compose(json.dumps(value, ensure_ascii=False).encode(), path="x")
+    composed = parse_yaml(json.dumps(value, ensure_ascii=False).encode(), path="x")
     assert composed.problems == ()
     assert composed.root is not None
     assert composed.root.data == value
@@ -206,13 +206,13 @@ def test_every_place_lies_in_the_text(value: object) -> None:
     text = json.dumps(value, ensure_ascii=False, indent=1)
     lines = text.split("\n")
 
-    def check(node: Node) -> None:
+    def check(node: YamlNode) -> None:
         first = lines[node.line - 1][node.column - 1]
         assert first == {dict: "{", list: "[", str: '"'}.get(type(node.data), first)
         for below in node.children.values() if isinstance(node.children, dict) else node.children or ():
             check(below)
 
-    root = compose(text.encode(), path="x").root
+    root = parse_yaml(text.encode(), path="x").root
     assert root is not None
     check(root)
 
@@ -220,7 +220,7 @@ def test_every_place_lies_in_the_text(value: object) -> None:
 @given(st.binary(max_size=200) | st.text("ab:-[]{}&*!|>'\"%@,#? \n\t~<.0", max_size=80).map(str.encode))
 def test_any_bytes_give_a_value_or_a_place(data: bytes) -> None:
     """Whatever the bytes are, nothing escapes, and without a value there is a problem with a place."""
-    composed = compose(data, path="x")
+    composed = parse_yaml(data, path="x")
     assert composed.root is not None or composed.problems
     assert all(problem.line >= 1 and problem.column >= 1 for problem in composed.problems)
 
@@ -228,11 +228,11 @@ def test_any_bytes_give_a_value_or_a_place(data: bytes) -> None:
 @given(st.text("ab:-[]{}&*!|>'\"%@,#? \n.012~", max_size=60) | VALUES.map(json.dumps))
 def test_the_parser_written_in_python_reads_the_same(text: str) -> None:
     """Where the C parser is missing, what can be read is read to the same values."""
-    fast = compose(text.encode(), path="x")
-    slow = yaml_positions._Composer(path="x")
+    fast = parse_yaml(text.encode(), path="x")
+    slow = yaml_nodes._TreeBuilder(path="x")
     try:
-        root = slow.document(yaml.SafeLoader(text))
-    except (yaml.YAMLError, yaml_positions._GivenUpError):
+        root = slow.build_tree(yaml.SafeLoader(text))
+    except (yaml.YAMLError, yaml_nodes._ParseAbortedError):
         return
     if fast.root is not None and root is not None and not fast.problems:
         assert root.data == fast.root.data

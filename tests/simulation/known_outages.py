@@ -16,10 +16,10 @@ from typing import Literal
 from meshkit_chaos.faults import Kill, Start
 from meshkit_chaos.journal import events as ev
 from meshkit_chaos.journal.record import Record
-from meshkit_chaos.journal.recorder import Recorder, Sample
+from meshkit_chaos.journal.sample_recorder import Recorder, Sample
 from meshkit_chaos.journal.samples import Round, Samples
-from meshkit_chaos.plan.model import Capabilities, InjectNode, Plan
-from meshkit_chaos.promql.series import labels_of
+from meshkit_chaos.plan.plan_graph import Capabilities, InjectNode, Plan
+from meshkit_chaos.promql.series import make_labels
 from meshkit_chaos.scenario.environment import EnvironmentDescription, MemberDescription
 from meshkit_chaos.scenario.model import BlastRadius, FaultStep, Rollback, Scenario, SteadyState, Target
 from meshkit_chaos.slo import Band, Duration, Indicator, Objective, Probe, TcpCheck
@@ -264,7 +264,7 @@ def _add_round(
         if draw.shape not in ("any", "all") and draw.rng.random() < draw.nan / len(looks):
             value, draw.clear = math.nan, False
         named = {"member": member, "probe": indicator.source} if indicator.probe else {"member": member, "instance": member}
-        samples[member] = [(labels_of(metric, named), value)]
+        samples[member] = [(make_labels(metric, named), value)]
     end = max(start, *looks.values())
     recorder.add(Round(source=indicator.source, tick=tick, start=start, end=end, failed=failed), samples)
 

@@ -15,10 +15,10 @@ from whole_runs import Simulated
 
 from meshkit_chaos.faults import CATALOGUE, Kill, Pause, Shape, Stop
 from meshkit_chaos.journal import events as ev
-from meshkit_chaos.journal.record import outstanding
+from meshkit_chaos.journal.record import outstanding_faults
+from meshkit_chaos.json_codec import encode_pretty
 from meshkit_chaos.judge.judge import judge
 from meshkit_chaos.plan import InjectNode
-from meshkit_chaos.slo.codec import encode_pretty
 
 SECOND = 10**9
 
@@ -125,7 +125,7 @@ def what_a_death_leaves_can_be_undone(run: Simulated) -> Iterator[str]:
         if not run.record.first(ev.DeployIntended):
             yield "it was deployed, and nothing on disk says so"
         return
-    calls = [call for window in outstanding(run.record) for call in window.undo]
+    calls = [call for window in outstanding_faults(run.record) for call in window.undo]
     for call, lied in ((call, call in run.truth.lied) for call in run.truth.lied):
         if lied and not isinstance(call, Kill | Stop | Pause | Shape):
             return  # an undo that reported success without doing anything: only the fingerprint can tell

@@ -16,7 +16,7 @@ from laws import broken
 from whole_runs import Simulated, simulate
 from worlds import draw
 
-from meshkit_chaos.slo.codec import encode
+from meshkit_chaos.json_codec import encode
 
 MEMORY = Path("/dev/shm")
 LONGEST_S = 300

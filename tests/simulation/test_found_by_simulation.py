@@ -16,7 +16,7 @@ from whole_runs import Simulated, simulate
 from worlds import BadLever, Vanishing, World, _Author, _environment
 
 from meshkit_chaos.journal import events as ev
-from meshkit_chaos.judge.times import judge_time
+from meshkit_chaos.judge.recovery_objectives import judge_recovery_time
 
 PAUSED: Mapping[str, Any] = {"fault": "pause", "id": "s1", "target": {"names": ["node-3"]}, "hold": "1s"}
 
@@ -97,7 +97,7 @@ def test_a_member_that_dies_after_its_restart_is_no_pass(tmp_path: Path) -> None
 def test_good_before_the_revert_is_said_so(golden) -> None:
     """A disturbance that began before the injection and ended before the revert: the sentence names no length of 0 s."""
     world = known(672, least=0)
-    found = judge_time(world.record, world.objective, world.indicator)
+    found = judge_recovery_time(world.record, world.objective, world.indicator)
     assert found.measured is not None
     assert found.measured.hi == 0
     assert found.sentence == golden

@@ -9,7 +9,7 @@ from known_outages import Known, known
 
 from meshkit_chaos.journal.record import fault_windows
 from meshkit_chaos.judge.judge import judge
-from meshkit_chaos.judge.times import judge_time
+from meshkit_chaos.judge.recovery_objectives import judge_recovery_time
 from meshkit_chaos.judge.verdict import Finding, Measurement
 from thoroughness import examples
 
@@ -18,7 +18,7 @@ MANY = 20_000
 
 
 def _judged(world: Known) -> Finding:
-    return judge_time(world.record, world.objective, world.indicator)
+    return judge_recovery_time(world.record, world.objective, world.indicator)
 
 
 def _wrong(world: Known, found: Finding) -> list[str]:

@@ -22,8 +22,8 @@ from meshkit_chaos.errors import EnvironmentProblem, JournalUnwritable
 from meshkit_chaos.faults import Kill, LeverCall, MemberState, Resume, Start, Unshape, lever_name
 from meshkit_chaos.journal.events import MemberUp
 from meshkit_chaos.journal.store import Journal
+from meshkit_chaos.json_codec import encode
 from meshkit_chaos.slo import Check, CheckResult, Duration
-from meshkit_chaos.slo.codec import encode
 
 State = dict[str, tuple[bool, bool, tuple[str, ...]]]
 """What is true of each member: up, paused, the layers on its links."""
@@ -75,17 +75,17 @@ class WatchedJournal(Journal):
         journal.world, journal.truth = world, truth
         return journal
 
-    def _write(self, line: bytes, *, sync: bool) -> None:
+    def _write_line(self, line: bytes, *, sync: bool) -> None:
         if self.truth.dead:
             return
         self.writes += 1
         if self.world.death is not None and self.world.death == ("write", self.writes):
             self._die()
         if self.world.death is not None and self.world.death == ("torn-write", self.writes):
-            super()._write(line[: len(line) // 2], sync=True)
+            super()._write_line(line[: len(line) // 2], sync=True)
             self._die()
         self._trouble(line, sync=sync)
-        super()._write(line, sync=sync)
+        super()._write_line(line, sync=sync)
         if sync:
             self.synced = self._offset
 
@@ -97,7 +97,7 @@ class WatchedJournal(Journal):
                 return  # what was kept for bad times is free now
             case "torn" if self.reserve:
                 offset = self._offset
-                super()._write(line[: len(line) // 3], sync=False)
+                super()._write_line(line[: len(line) // 3], sync=False)
                 self._offset = offset
             case "torn":
                 return
@@ -105,7 +105,7 @@ class WatchedJournal(Journal):
                 return
             case "sync":
                 offset = self._offset
-                super()._write(line, sync=False)
+                super()._write_line(line, sync=False)
                 self._offset = offset
             case _:
                 pass
@@ -157,7 +157,8 @@ class TroubledMesh(SimulatedEnvironment):
         """What is true now."""
         now = self._virtual.monotonic_ns()
         return {
-            name: (member.up, member.paused, self.mesh.links.in_force(name, now)) for name, member in self.mesh.members.items()
+            name: (member.up, member.paused, self.mesh.links.layer_counts(name, now))
+            for name, member in self.mesh.members.items()
         }
 
     def _count(self, what: str) -> int:
@@ -302,7 +303,7 @@ class TroubledMesh(SimulatedEnvironment):
         """Note the truth often enough to be exact to a hundredth of a second."""
         while True:
             self.mesh.advance(self._virtual.monotonic_ns())
-            now = sum(self.mesh.is_leader(name) for name, member in self.mesh.members.items() if member.able)
+            now = sum(self.mesh.is_leader(name) for name, member in self.mesh.members.items() if member.available)
             if not self._truth.leaders or self._truth.leaders[-1][1] != now:
                 self._truth.leaders.append((self._virtual.monotonic_ns(), now))
             await asyncio.sleep(0.01)

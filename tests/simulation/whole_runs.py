@@ -18,13 +18,13 @@ from meshkit_chaos.environments.virtual_time import VirtualClock, VirtualTimeLoo
 from meshkit_chaos.errors import JournalUnwritable
 from meshkit_chaos.execution.targets import sampler_for
 from meshkit_chaos.journal import events as ev
-from meshkit_chaos.journal.reading import read_record
 from meshkit_chaos.journal.record import Record
+from meshkit_chaos.journal.record_reader import read_record
 from meshkit_chaos.judge.judge import judge
 from meshkit_chaos.judge.verdict import Verdict
 from meshkit_chaos.plan import Plan, capabilities_of, make_plan
 from meshkit_chaos.run.engine import Engine
-from meshkit_chaos.run.runner import Order, _started
+from meshkit_chaos.run.runner import RunRequest, _build_started_event
 from meshkit_chaos.run.watchdog_main import earliest_deadline
 from meshkit_chaos.scenario.load import load_environment, load_scenarios
 
@@ -133,7 +133,7 @@ class _Stage:
                     return None  # it was never up, so no run begins on it
         order = self._order()
         with contextlib.suppress(JournalUnwritable):
-            self.journal.append(_started(order, self.clock), sync=True)
+            self.journal.append(_build_started_event(order, self.clock), sync=True)
             self.engine = Engine(
                 self.plan,
                 self.mesh,
@@ -146,8 +146,8 @@ class _Stage:
             return await self.engine.run()
         return None
 
-    def _order(self) -> Order:
-        return Order(
+    def _order(self) -> RunRequest:
+        return RunRequest(
             run=RUN,
             plan=self.plan,
             folder=self.folder,
@@ -185,7 +185,7 @@ class _Stage:
         """As the runner's handlers do, which are gone once the engine has come to its end."""
         over = self.entries and isinstance(self.entries[-1].event, ev.RunFinished)
         if self.engine is not None and not over:
-            self.engine.fact(event)
+            self.engine.emit(event)
 
     def _set_deadline(self) -> None:
         """The watchdog: what is in force must not be in force any more at its deadline."""

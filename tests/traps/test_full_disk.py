@@ -14,7 +14,7 @@ from meshkit_chaos.campaign.log import LOG, InvocationEnded, InvocationLog, Invo
 from meshkit_chaos.errors import JournalUnwritable
 from meshkit_chaos.journal import events as ev
 from meshkit_chaos.journal import store
-from meshkit_chaos.journal.reading import read_record
+from meshkit_chaos.journal.record_reader import read_record
 
 PLACES = (
     ev.DeployIntended,
@@ -44,7 +44,7 @@ class FullFrom:
 
     def install(self, monkeypatch: pytest.MonkeyPatch) -> None:
         """Between the journal and its file."""
-        write, append, release = store.Journal._write, store.Journal.append, store.Journal.release_reserve
+        write, append, release = store.Journal._write_line, store.Journal.append, store.Journal.release_reserve
 
         def appending(journal: store.Journal, event: ev.AnyEvent, *, sync: bool = False) -> ev.Entry:
             self.full = self.full or isinstance(event, self.kind)
@@ -66,7 +66,7 @@ class FullFrom:
             release(journal)
 
         monkeypatch.setattr(store.Journal, "append", appending)
-        monkeypatch.setattr(store.Journal, "_write", writing)
+        monkeypatch.setattr(store.Journal, "_write_line", writing)
         monkeypatch.setattr(store.Journal, "release_reserve", releasing)
 
 

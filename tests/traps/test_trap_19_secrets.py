@@ -22,8 +22,8 @@ from attached_mesh import Mesh, wait_for
 from meshkit_chaos.cli import app
 from meshkit_chaos.environments.processes import find_marked
 from meshkit_chaos.journal import events as ev
-from meshkit_chaos.journal.reading import read_record
 from meshkit_chaos.journal.record import Record
+from meshkit_chaos.journal.record_reader import read_record
 from meshkit_chaos.judge.judge import judge
 
 TOKEN = 'k3y/of+the "mesh"&<more>'

@@ -32,8 +32,8 @@ from virtual_runs import (
 
 from meshkit_chaos.faults import Kill, LeverName, Start
 from meshkit_chaos.journal import events as ev
-from meshkit_chaos.journal.reading import read_record
 from meshkit_chaos.journal.record import Record
+from meshkit_chaos.journal.record_reader import read_record
 from meshkit_chaos.judge.judge import judge
 
 TOUCHES = (ev.FaultIntended, ev.FaultInjected, ev.RevertIntended, ev.RollbackStarted)

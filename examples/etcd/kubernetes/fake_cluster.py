@@ -11,7 +11,7 @@ import click
 import yaml
 
 import meshkit_chaos
-from meshkit_chaos.environments.kinds.kubernetes.fake.cluster import cluster_of_processes
+from meshkit_chaos.environments.kinds.kubernetes.fake.cluster import process_backed_cluster
 from meshkit_chaos.input_files import load_environment_alone
 
 PACK = Path(meshkit_chaos.__file__).parent / "packs" / "etcd"
@@ -23,9 +23,9 @@ async def serve(folder: Path, *, links: bool, empty: bool) -> None:
     for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
         asyncio.get_running_loop().add_signal_handler(number, over.set)
     backing = load_environment_alone(PACK / ("etcd-network.yaml" if links else "etcd.yaml"))
-    async with cluster_of_processes(backing, folder) as cluster:
+    async with process_backed_cluster(backing, folder) as cluster:
         await cluster.apply([] if empty else MANIFESTS, "mesh")
-        click.echo(f"export KUBECONFIG={cluster.kubeconfig()}")
+        click.echo(f"export KUBECONFIG={cluster.write_kubeconfig()}")
         await over.wait()
 
 

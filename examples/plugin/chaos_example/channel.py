@@ -7,28 +7,30 @@ from pathlib import Path
 from typing import ClassVar
 
 from meshkit_chaos.plugins import channels
-from meshkit_chaos.plugins.channels import Action, Delivery, Line, needed
+from meshkit_chaos.plugins.channels import Delivery, Line, NotifyAction, required_key
 
 
 @dataclass(frozen=True)
-class LogFileSender(channels.OneWay):
+class LogFileSender(channels.SendOnlySender):
     """Tries to send once. Retries, ordering and rate limits are the outbox's job."""
 
-    CANNOT_LOOK: ClassVar[str] = "the file is never read back"
+    NO_LOOKUP_REASON: ClassVar[str] = "the file is never read back"
 
     path: Path
-    rates: tuple[channels.Rate, ...] = ()
+    rates: tuple[channels.RateLimit, ...] = ()
 
-    def render(self, action: Action, _thread: Sequence[Delivery]) -> channels.Rendered:
+    def render(self, action: NotifyAction, _thread: Sequence[Delivery]) -> channels.RequestPreview:
         line = json.dumps({"key": action.key, "title": action.message.title, "text": action.message.lead})
-        return channels.Rendered(method="APPEND", target=str(self.path), body=line, size=len(line), budget=len(line), dropped=0)
+        return channels.RequestPreview(
+            method="APPEND", target=str(self.path), body=line, size=len(line), budget=len(line), dropped=0
+        )
 
-    def send(self, action: Action, thread: Sequence[Delivery]) -> channels.Outcome:
+    def send(self, action: NotifyAction, thread: Sequence[Delivery]) -> channels.SendOutcome:
         try:
             with self.path.open("a", encoding="utf-8") as file:
                 file.write(self.render(action, thread).body + "\n")
         except OSError as error:
-            return channels.Refused(why=f"{self.path}: {error.strerror}", hint="check `path` in the routes file")
+            return channels.Rejected(why=f"{self.path}: {error.strerror}", hint="check `path` in the routes file")
         return channels.Delivered(receipt=channels.Receipt(did="written"))
 
 
@@ -42,7 +44,7 @@ class LogFile(channels.Channel, frozen=True, kw_only=True):
 class LogFileKeys(channels.ChannelKeys):
     """The keys below `logfile:` in the routes file."""
 
-    path: Line = needed("The file to append to, relative to the routes file.")
+    path: Line = required_key("The file to append to, relative to the routes file.")
 
     def settings(self, name: str) -> LogFile:
         return LogFile(id=name, path=self.path)

@@ -15,8 +15,8 @@ from meshkit_chaos.execution.invocation import NO_TIME, RunOptions, TargetOption
 from meshkit_chaos.execution.persistent_environments import deploy_persistent, stop_persistent
 from meshkit_chaos.execution.persistent_target import attach, waited
 from meshkit_chaos.input_files import load_environment_alone
-from meshkit_chaos.run.signals import minded
-from meshkit_chaos.scenario.kinds.table import is_deployed
+from meshkit_chaos.run.signals import latch_signals
+from meshkit_chaos.scenario.kinds.registry import is_deployed
 from meshkit_chaos.slo import Duration
 
 _TEARDOWN_WAIT = Duration.parse("5m")
@@ -47,6 +47,6 @@ def hold_environment(caller: Caller, file: Path, variables: dict[str, str], allo
         caller.send(Environment(id=environment_id, members=names or tuple(members), addresses=addresses))
         caller.wait_until_done()
     finally:
-        with minded(quiet=True):  # a signal must not cut the teardown short
+        with latch_signals(quiet=True):  # a signal must not cut the teardown short
             if (environment_folder(environment_id) / STATE).exists():
                 waited(lambda: stop_persistent(environment_id), _TEARDOWN_WAIT)

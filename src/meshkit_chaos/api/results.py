@@ -15,7 +15,7 @@ from meshkit_chaos.judge.exit_code import exit_code
 from meshkit_chaos.judge.verdict import VerdictName
 from meshkit_chaos.report.gate_json import decision_json
 from meshkit_chaos.report.gate_text import decision_text
-from meshkit_chaos.report.jsondoc import verdict_json
+from meshkit_chaos.report.verdict_json import encode_verdict
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -140,7 +140,7 @@ def to_result(reported: ReportedResults) -> Result:
         report=Path(report).absolute() if report else None,
         scenarios=scenarios,
         summary=reported.table(),
-        data=json.loads(verdict_json(verdict)),
+        data=json.loads(encode_verdict(verdict)),
     )
 
 

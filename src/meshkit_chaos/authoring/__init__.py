@@ -1,1 +1,1 @@
-"""Writing scenario files: lint any kind of file, add a scenario, and copy a pack."""
+"""Tools for scenario authors: lint any type of file, add a scenario, and copy a pack."""

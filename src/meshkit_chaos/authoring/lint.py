@@ -9,18 +9,18 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from meshkit_chaos.clock import SystemClock
+from meshkit_chaos.config.yaml_nodes import parse_yaml
 from meshkit_chaos.errors import DocumentError, Problem, UsageError
 from meshkit_chaos.input_files import MODULES, OVERRIDES, POLICY, ROUTES, SCENARIOS, TESTS, labels_beside, read_document
 from meshkit_chaos.logs import logger
 from meshkit_chaos.scenario.load import load_environment, load_scenarios
-from meshkit_chaos.scenario.yaml_positions import compose
 from meshkit_chaos.text_files import plain_utf8
 
 if TYPE_CHECKING:
     from meshkit_chaos.scenario.environment import EnvironmentDescription
-    from meshkit_chaos.scenario.exported import Exported
+    from meshkit_chaos.scenario.lint.exported_metrics import ExportedSeries
     from meshkit_chaos.scenario.model import ScenarioFile
-    from meshkit_chaos.scenario.refusal import Refuse
+    from meshkit_chaos.scenario.plan_rejection import RejectionFinder
 
 _ENVIRONMENT_KEYS: Final = frozenset({"members", "command", "ports", "joined", "roles"})
 _FOREIGN_KEYS: Final = {b"services": "a compose file", b"apiVersion": "a Kubernetes manifest"}
@@ -37,9 +37,9 @@ def lint_files(
     problems: list[Problem] = []
     sources: dict[str, bytes] = {}
     exported = _exported(exposition, live, environment if target else None)
-    from meshkit_chaos.environments.refusing import refusals_there  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.environments.static_rejections import find_static_rejections  # noqa: PLC0415  # start-up time
 
-    linting = _Linting(place=_document_of(environment), exported=exported, refuse=refusals_there)
+    linting = _Linting(place=_document_of(environment), exported=exported, refuse=find_static_rejections)
     if target and environment is None:
         raise UsageError("--target needs an environment whose members it can query", hint="add --env ENV")
     for file in files or _usual():
@@ -55,36 +55,44 @@ def lint_files(
 
 
 def _only_asked(problems: list[Problem]) -> list[Problem]:
-    """A mesh whose pages are asked for need not be one that scenarios run in: what it lacks for that is a warning."""
+    """Downgrade MC134 (the scenario cannot run in this environment) to a warning.
+
+    An environment that is only queried for its metrics need not be able to run the scenarios.
+    """
     return [dataclasses.replace(one, severity="warning") if one.rule == "MC134" else one for one in problems]
 
 
 def _usual() -> tuple[Path, ...]:
+    """Return the files to lint by default: the standard scenario file, and its test file if that exists."""
     tests = Path(TESTS)
     return (Path(SCENARIOS), tests) if tests.is_file() else (Path(SCENARIOS),)
 
 
 @dataclasses.dataclass(frozen=True, slots=True, kw_only=True)
 class _Linting:
-    """What documents are checked against: another environment than their own, what is exported, and what can be planned."""
+    """What files are checked against: an overriding environment file, the exported metrics, and a check of the plan."""
 
     place: Path | None
-    exported: Exported | None
-    refuse: Refuse | None = None
+    exported: ExportedSeries | None
+    refuse: RejectionFinder | None = None
 
 
 def _document_of(environment: str | None) -> Path | None:
-    """The document of an environment; of one that is up, the one that it was made from."""
+    """Return the path of an environment's file, given that path or the id of a running environment."""
     if environment is None or Path(environment).exists():
         return Path(environment) if environment else None
-    from meshkit_chaos.environments.registry import environment_folder, registered  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.environments.registry import environment_folder, list_environment_ids  # noqa: PLC0415  # start-up time
     from meshkit_chaos.environments.state import load_state  # noqa: PLC0415  # start-up time
 
-    state = load_state(environment_folder(environment)) if environment in registered() else None
+    state = load_state(environment_folder(environment)) if environment in list_environment_ids() else None
     return Path(state.description.path) if state is not None else Path(environment)
 
 
-def _exported(exposition: Path | None, live: str | None, target: str | None) -> Exported | None:
+def _exported(exposition: Path | None, live: str | None, target: str | None) -> ExportedSeries | None:
+    """Load metrics from a saved file, a live URL or an environment's members. Return None if no source is given.
+
+    Raises UsageError if more than one source is given.
+    """
     given = [
         name for name, value in (("--exposition", exposition), ("--live", live), ("--target", target)) if value is not None
     ]
@@ -92,7 +100,7 @@ def _exported(exposition: Path | None, live: str | None, target: str | None) -> 
         raise UsageError(f"{' and '.join(given)} cannot be used together", hint="use only one of them")
     if not given:
         return None
-    from meshkit_chaos.authoring.metric_pages import fetched_page, saved_page, target_pages  # noqa: PLC0415  # only asked for here
+    from meshkit_chaos.authoring.metric_pages import fetched_page, saved_page, target_pages  # noqa: PLC0415  # start-up time
 
     if target is not None:
         return target_pages(target)
@@ -100,12 +108,16 @@ def _exported(exposition: Path | None, live: str | None, target: str | None) -> 
 
 
 def _foreign(data: bytes) -> str:
-    """What else a file is that `*.yaml` found. Told by its lines: other tools allow YAML that our documents do not."""
+    """Describe a YAML file that belongs to another tool, such as "a compose file". Return "" for any other file.
+
+    The keys are found with a regular expression, because other tools allow YAML that this tool's parser rejects.
+    """
     keys = set(re.findall(rb"^(\w+):", plain_utf8(data), re.MULTILINE))
     return "" if keys & _OWN_KEYS else next((what for key, what in _FOREIGN_KEYS.items() if key in keys), "")
 
 
 def _lint_one(file: Path, data: bytes, linting: _Linting, sources: dict[str, bytes]) -> tuple[Problem, ...]:
+    """Detect the type of one file and return its lint problems. Every file that is read is added to ``sources``."""
     sources[str(file)] = data
     if file.name == MODULES:
         return _lint_modules(file, data)
@@ -113,11 +125,11 @@ def _lint_one(file: Path, data: bytes, linting: _Linting, sources: dict[str, byt
     if keys & {"requirements", "overrides"} or file.name in (POLICY, OVERRIDES):
         return _lint_gate(file, data)
     if "routes" in keys or file.name == ROUTES:
-        from meshkit_chaos.deliver.load import load_routing  # noqa: PLC0415  # only for routes
+        from meshkit_chaos.notify.routes_loader import load_routing  # noqa: PLC0415  # start-up time
 
         return load_routing(data, path=str(file), labels=labels_beside(file)).problems
     if "clusters" in keys:
-        from meshkit_chaos.pipelines.matrix import load_matrix  # noqa: PLC0415  # only for clusters
+        from meshkit_chaos.pipelines.matrix import load_matrix  # noqa: PLC0415  # start-up time
 
         return load_matrix(data, path=str(file)).problems
     if "tests" in keys:
@@ -128,25 +140,26 @@ def _lint_one(file: Path, data: bytes, linting: _Linting, sources: dict[str, byt
 
 
 def _keys(file: Path, data: bytes) -> frozenset[str]:
-    """The keys of the document, however they are written: they tell what kind it is. None where it cannot be read at all."""
-    root = compose(data, path=str(file)).root
+    """Return the top-level keys of a YAML file, which determine its type. The set is empty if it cannot be parsed."""
+    root = parse_yaml(data, path=str(file)).root
     return frozenset(root.keys or ()) if root is not None else frozenset()
 
 
 def _lint_modules(file: Path, data: bytes) -> tuple[Problem, ...]:
-    from meshkit_chaos.culprit.changed_modules import read_table  # noqa: PLC0415  # only for this table
+    """Return the problems of the file that maps source files to scenarios."""
+    from meshkit_chaos.bisect.affected_scenarios import parse_module_table  # noqa: PLC0415  # start-up time
 
     labels = labels_beside(file)
     try:
-        read_table(data, path=str(file), modules=labels.modules if labels else None)
+        parse_module_table(data, path=str(file), modules=labels.modules if labels else None)
     except DocumentError as error:
         return error.problems
     return ()
 
 
 def _lint_gate(file: Path, data: bytes) -> tuple[Problem, ...]:
-    """Problems of a gate's policy, or of its overrides: told apart by their keys, or by the usual names."""
-    from meshkit_chaos.gate.load import load_overrides, load_policy  # noqa: PLC0415  # only for the gate's documents
+    """Return the problems of a gate policy or an overrides file, which are distinguished by their keys or names."""
+    from meshkit_chaos.gate.policy_loader import load_overrides, load_policy  # noqa: PLC0415  # start-up time
 
     keys = _keys(file, data)
     if "overrides" in keys or (file.name == OVERRIDES and "requirements" not in keys):
@@ -157,6 +170,10 @@ def _lint_gate(file: Path, data: bytes) -> tuple[Problem, ...]:
 def _lint_scenarios(
     file: Path, data: bytes, linting: _Linting, sources: dict[str, bytes]
 ) -> tuple[tuple[Problem, ...], ScenarioFile | None, EnvironmentDescription | None]:
+    """Lint a scenario file and its environment, and return the problems, the scenarios and the environment.
+
+    Every file that is read is added to ``sources``.
+    """
     alone = load_scenarios(data, path=str(file))
     named = alone.value.environment if alone.value else None
     place = linting.place or (file.parent / named if named else None)
@@ -167,16 +184,18 @@ def _lint_scenarios(
     sources[str(place)] = read_document(place)
     described = load_environment(sources[str(place)], path=str(place))
     if exported is None and described.value is not None and described.value.metrics and described.value.metrics.exposition:
-        from meshkit_chaos.authoring.metric_pages import described_page  # noqa: PLC0415  # only where a page is named
+        from meshkit_chaos.authoring.metric_pages import described_page  # noqa: PLC0415  # start-up time
 
         exported = described_page(described.value)
-    checked = load_scenarios(data, path=str(file), environment=described.value, exported=exported, refuse=linting.refuse)
+    checked = load_scenarios(
+        data, path=str(file), environment=described.value, exported=exported, find_rejections=linting.refuse
+    )
     return (*described.problems, *checked.problems), checked.value, described.value
 
 
 def _lint_tests(file: Path, data: bytes, linting: _Linting, sources: dict[str, bytes]) -> tuple[Problem, ...]:
-    """Problems of a test document and, because its tests are about them, of the documents that it names."""
-    from meshkit_chaos.scenario.load_tests import load_tests  # noqa: PLC0415  # only for test documents
+    """Return the problems of a test file, and of the scenario and environment files that it refers to."""
+    from meshkit_chaos.scenario.load_tests import load_tests  # noqa: PLC0415  # start-up time
 
     alone = load_tests(data, path=str(file))
     if alone.value is None:
@@ -184,7 +203,7 @@ def _lint_tests(file: Path, data: bytes, linting: _Linting, sources: dict[str, b
     about = file.parent / alone.value.scenarios
     own = file.parent / alone.value.environment if alone.value.environment else None
     sources[str(about)] = read_document(about)
-    # In a world every fault can be staged: an environment that is named for tests only has no lever to lack.
+    # A simulation supports every fault, so an environment that is only used for tests needs no actions.
     here = dataclasses.replace(linting, place=linting.place or own, refuse=None if own else linting.refuse)
     problems, scenarios, described = _lint_scenarios(about, sources[str(about)], here, sources)
     return (*problems, *load_tests(data, path=str(file), scenarios=scenarios, environment=described).problems)

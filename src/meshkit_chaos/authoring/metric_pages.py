@@ -1,4 +1,4 @@
-"""Pages of metrics for lint: saved ones, one that an address answers now, and those of all members of an environment."""
+"""Load the metrics that lint checks queries against: from a saved file, a URL, or the members of an environment."""
 
 from __future__ import annotations
 
@@ -9,10 +9,10 @@ import httpx2
 
 from meshkit_chaos.errors import UsageError
 from meshkit_chaos.input_files import load_environment_alone
-from meshkit_chaos.measure.exposition import LARGEST_PAGE, Wanted, parse
-from meshkit_chaos.measure.fetch import NoPage, Page, fetch, scrape_client
+from meshkit_chaos.measure.exposition_parser import MAX_PAGE_BYTES, MetricFilter, parse_page
+from meshkit_chaos.measure.page_fetcher import MetricsPage, ScrapeFailure, create_scrape_client, fetch_page
 from meshkit_chaos.scenario.environment import EnvironmentDescription
-from meshkit_chaos.scenario.exported import Exported
+from meshkit_chaos.scenario.lint.exported_metrics import ExportedSeries
 from meshkit_chaos.slo import Duration
 from meshkit_chaos.text_files import plain_utf8
 
@@ -20,22 +20,25 @@ _WITHIN = Duration(5 * 10**9)
 _ATTEMPTS = 3
 
 
-def saved_page(path: Path) -> Exported:
-    """Raises UsageError for a page that cannot be read, or says nothing."""
+def saved_page(path: Path) -> ExportedSeries:
+    """Read a saved copy of a ``/metrics`` page. Raises UsageError if it is unreadable, invalid or empty."""
     try:
         with path.open("rb") as file:
-            data = file.read(LARGEST_PAGE + 1)
+            data = file.read(MAX_PAGE_BYTES + 1)
     except OSError as error:
         raise UsageError(
             f"{path} cannot be read: {error.strerror}", hint="save a member's /metrics output with: curl -o metrics.txt URL"
         ) from error
-    data = plain_utf8(data).replace(b"\r\n", b"\n").rstrip(b"\n") + b"\n"  # an editor may have saved it
-    openmetrics = data.rstrip().endswith(b"# EOF") and bool(parse(data, Wanted(None)).problems)
+    data = plain_utf8(data).replace(b"\r\n", b"\n").rstrip(b"\n") + b"\n"  # an editor may have changed the line endings
+    openmetrics = data.rstrip().endswith(b"# EOF") and bool(parse_page(data, MetricFilter(None)).problems)
     return _exported(data, where=str(path), openmetrics=openmetrics)
 
 
-def described_page(description: EnvironmentDescription) -> Exported | None:
-    """The saved page that an environment's document names; None where it names none. Raises UsageError as ``saved_page``."""
+def described_page(description: EnvironmentDescription) -> ExportedSeries | None:
+    """Read the saved metrics file that an environment names, or return None if it names none.
+
+    Raises UsageError if the file is unreadable, invalid, empty, or outside the environment file's directory.
+    """
     metrics = description.metrics
     if metrics is None or not metrics.exposition:
         return None
@@ -49,10 +52,11 @@ def described_page(description: EnvironmentDescription) -> Exported | None:
     return saved_page(page)
 
 
-def target_pages(environment: str) -> Exported:
-    """What the members of an environment export now: one that is up, by its id, or an attached mesh, by its document.
+def target_pages(environment: str) -> ExportedSeries:
+    """Fetch and merge the metrics of all members of a running environment (by id) or an attached one (by file).
 
-    Raises UsageError where a member's page is missing: names that only that member exports would be told as unknown.
+    Raises UsageError if any member's page is unavailable, because metrics that only this member exports would be reported as
+    unknown.
     """
     targets = _targets(environment)
     if not targets:
@@ -64,19 +68,20 @@ def target_pages(environment: str) -> Exported:
     for page in pages:
         for name, labels in page.series.items():
             several[name] = (*several.get(name, ()), *labels)
-    return Exported(where=environment, series=several)
+    return ExportedSeries(where=environment, series=several)
 
 
 def _targets(environment: str) -> dict[str, str]:
-    from meshkit_chaos.environments.kinds.driver import driver_of  # noqa: PLC0415  # only for this
-    from meshkit_chaos.environments.registry import environment_folder, registered  # noqa: PLC0415  # only for this
-    from meshkit_chaos.environments.state import load_state  # noqa: PLC0415  # as above
+    """Return each member's metrics URL, for an environment id or file. Raises UsageError if the members are not running."""
+    from meshkit_chaos.environments.kinds.driver import load_driver  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.environments.registry import environment_folder, list_environment_ids  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.environments.state import load_state  # noqa: PLC0415  # start-up time
 
-    if not Path(environment).exists() and environment in registered():
+    if not Path(environment).exists() and environment in list_environment_ids():
         state = load_state(environment_folder(environment))
         return {spec.name: spec.metrics for spec in state.members if spec.metrics} if state is not None else {}
     described = load_environment_alone(Path(environment))
-    pages = driver_of(described).pages(described)
+    pages = load_driver(described).pages(described)
     if pages is None:
         hint = f"start the environment and pass its id: meshkit-chaos env up {environment}"
         raise UsageError(f"{environment} describes members of kind {described.kind}, which are not running", hint=hint)
@@ -84,24 +89,27 @@ def _targets(environment: str) -> dict[str, str]:
 
 
 def _own_network(environment: str) -> Path | None:
-    """The state folder of a standing environment whose members' addresses mean nothing to this machine."""
-    from meshkit_chaos.environments.kinds.driver import driver_of  # noqa: PLC0415  # only for this
-    from meshkit_chaos.environments.registry import environment_folder, registered  # noqa: PLC0415  # only for this
-    from meshkit_chaos.environments.state import load_state  # noqa: PLC0415  # as above
+    """Return a running environment's state directory if this machine cannot reach its members directly, or else None."""
+    from meshkit_chaos.environments.kinds.driver import load_driver  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.environments.registry import environment_folder, list_environment_ids  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.environments.state import load_state  # noqa: PLC0415  # start-up time
 
-    if Path(environment).exists() or environment not in registered():
+    if Path(environment).exists() or environment not in list_environment_ids():
         return None
     folder = environment_folder(environment)
     state = load_state(folder)
-    return folder if state is not None and driver_of(state.description).needs_own_client(state.description) else None
+    return folder if state is not None and load_driver(state.description).needs_environment_client(state.description) else None
 
 
-def fetched_page(url: str, *, inside: Path | None = None) -> Exported:
-    """Ask once, or by way of the environment ``inside`` a state folder. Raises UsageError where there is no page."""
+def fetched_page(url: str, *, inside: Path | None = None) -> ExportedSeries:
+    """Fetch and parse the metrics at a URL, through the network of the environment in ``state_dir`` if given.
+
+    Raises UsageError if the URL does not return valid metrics.
+    """
     if not url.startswith(("http://", "https://")):
         raise UsageError(f"{url!r} does not start with http:// or https://")
     page = asyncio.run(_fetch(url) if inside is None else _fetch_inside(inside, url))
-    if isinstance(page, NoPage):
+    if isinstance(page, ScrapeFailure):
         raise UsageError(
             f"{url}: {page.cause}",
             hint="check the URL, or save the /metrics output to a file and pass the file with --exposition",
@@ -109,34 +117,40 @@ def fetched_page(url: str, *, inside: Path | None = None) -> Exported:
     return _exported(page.body, where=url, openmetrics=page.openmetrics)
 
 
-async def _fetch_patiently(client: httpx2.AsyncClient, url: str, *, any_names: bool = False) -> Page | NoPage:
-    """Retry if this process was stalled. On a busy machine, the first request's imports alone can use up the timeout."""
+async def _fetch_patiently(client: httpx2.AsyncClient, url: str, *, any_names: bool = False) -> MetricsPage | ScrapeFailure:
+    """Fetch a metrics page, and retry if the request failed because this process was stalled.
+
+    On a busy machine, the imports of the first request alone can use up the timeout.
+    """
     for _ in range(_ATTEMPTS):
-        page = await fetch(client, url, within=_WITHIN, largest=LARGEST_PAGE, any_names=any_names)
-        if isinstance(page, Page) or not page.instrument:
+        page = await fetch_page(client, url, within=_WITHIN, max_bytes=MAX_PAGE_BYTES, any_names=any_names)
+        if isinstance(page, MetricsPage) or not page.instrument:
             break
     return page
 
 
-async def _fetch(url: str) -> Page | NoPage:
-    async with scrape_client(1) as client:
+async def _fetch(url: str) -> MetricsPage | ScrapeFailure:
+    """Fetch a metrics page from this machine with a new HTTP client."""
+    async with create_scrape_client(1) as client:
         return await _fetch_patiently(client, url, any_names=True)
 
 
-async def _fetch_inside(folder: Path, url: str) -> Page | NoPage:
-    from meshkit_chaos.environments.opening import open_environment  # noqa: PLC0415  # only for this
+async def _fetch_inside(folder: Path, url: str) -> MetricsPage | ScrapeFailure:
+    """Fetch a metrics page with the HTTP client of the running environment in ``state_dir``."""
+    from meshkit_chaos.environments.loader import open_environment  # noqa: PLC0415  # start-up time
 
     environment = open_environment(folder)
     if environment is None:
-        return NoPage("its environment is not up")
+        return ScrapeFailure("its environment is not up")
     try:
         return await _fetch_patiently(environment.client(), url)
     finally:
         await environment.close()
 
 
-def _exported(data: bytes, *, where: str, openmetrics: bool) -> Exported:
-    parsed = parse(data, Wanted(None), openmetrics=openmetrics)
+def _exported(data: bytes, *, where: str, openmetrics: bool) -> ExportedSeries:
+    """Parse a Prometheus or OpenMetrics page into its series. Raises UsageError if it is invalid or empty."""
+    parsed = parse_page(data, MetricFilter(None), openmetrics=openmetrics)
     if parsed.problems:
         raise UsageError(
             f"{where} does not contain valid metrics: {parsed.problems[0]}",
@@ -144,4 +158,4 @@ def _exported(data: bytes, *, where: str, openmetrics: bool) -> Exported:
         )
     if not parsed.samples:
         raise UsageError(f"{where} contains no metrics", hint="fetch /metrics again while the system under test is running")
-    return Exported.of((labels for labels, _ in parsed.samples), where=where)
+    return ExportedSeries.from_labels((labels for labels, _ in parsed.samples), where=where)

@@ -12,26 +12,26 @@ from meshkit_chaos.campaign.proposing import Proposal
 from meshkit_chaos.errors import UsageError
 from meshkit_chaos.execution.scenario_tests import load_test_document
 from meshkit_chaos.input_files import load_both, load_environment_alone, read_document, refused
-from meshkit_chaos.judge.phrases import counted
 from meshkit_chaos.logs import logger
 from meshkit_chaos.scenario.environment import EnvironmentDescription
 from meshkit_chaos.scenario.model import Scenario
-from meshkit_chaos.scenario.sketch import Sketch
+from meshkit_chaos.scenario.new_scenario_text import ScenarioSketch
 from meshkit_chaos.text_files import as_utf8, plain_utf8
+from meshkit_chaos.text_formatting import format_count
 
 
 def read_scenario_file(file: Path, environment: Path | None) -> tuple[str, tuple[Scenario, ...], EnvironmentDescription]:
     """Return the file's text, its scenarios and their environment. The file may be missing, or have no scenario yet."""
-    from meshkit_chaos.scenario.insertion import quoted  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.scenario.yaml_positions import compose  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.config.yaml_insertion import quote_if_needed  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.config.yaml_nodes import parse_yaml  # noqa: PLC0415  # start-up time
 
     if not file.is_file() or not plain_utf8(read_document(file)).strip():
         if environment is None:
             hint = "to create it, add --env FILE with your environment file; `meshkit-chaos init` writes an example of both"
             raise UsageError(f"the scenario file {file} does not exist or is empty", hint=hint)
         path = os.path.relpath(environment, file.parent)
-        return f"version: 1\nenvironment: {quoted(path)}\n", (), load_environment_alone(environment)
-    root = compose(read_document(file), path=str(file)).root
+        return f"version: 1\nenvironment: {quote_if_needed(path)}\n", (), load_environment_alone(environment)
+    root = parse_yaml(read_document(file), path=str(file)).root
     if root is None or not isinstance(root.data, dict) or root.data.get("scenarios"):
         scenarios, described, _ = load_both(file, environment)
         return _text(file), scenarios.scenarios, described
@@ -42,26 +42,30 @@ def read_scenario_file(file: Path, environment: Path | None) -> tuple[str, tuple
 
 
 def _text(file: Path) -> str:
+    """Read a YAML file and return its content as text."""
     return as_utf8(read_document(file)).decode("utf-8")
 
 
-def append_scenario(sketch: Sketch, file: Path, text: str, described: EnvironmentDescription) -> tuple[str, Scenario]:
-    """The file's new text, and the scenario as it will be loaded. Raises what lint would say of it."""
-    from meshkit_chaos.environments.refusing import refusals_there  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.scenario.insertion import appended, keys_at, spaced  # noqa: PLC0415  # start-up time
+def append_scenario(sketch: ScenarioSketch, file: Path, text: str, described: EnvironmentDescription) -> tuple[str, Scenario]:
+    """Return the file's text with the sketched scenario appended, and that scenario as it will be loaded.
+
+    Raises DocumentError if the result has lint errors, and UsageError if the scenario cannot be inserted into the text.
+    """
+    from meshkit_chaos.config.yaml_insertion import append_under_key, has_spaced_items, keys_at  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.environments.static_rejections import find_static_rejections  # noqa: PLC0415  # start-up time
     from meshkit_chaos.scenario.load import load_scenarios  # noqa: PLC0415  # start-up time
 
     shared = keys_at(text, "defaults")
     item = sketch.text(steady_state="steady_state" not in shared, spread="spread" not in shared)
     try:
-        for block in sketch.indicators():
-            text = appended(text, "indicators", block)
-        text = appended(text, "scenarios", ("\n" if spaced(text, "scenarios") else "") + item)
+        for block in sketch.indicators_yaml():
+            text = append_under_key(text, "indicators", block)
+        text = append_under_key(text, "scenarios", ("\n" if has_spaced_items(text, "scenarios") else "") + item)
     except ValueError as error:
-        parts = [*(f"to `indicators`:\n{block}" for block in sketch.indicators()), f"to `scenarios`:\n{item}"]
+        parts = [*(f"to `indicators`:\n{block}" for block in sketch.indicators_yaml()), f"to `scenarios`:\n{item}"]
         hint = f"nothing was written; add this by hand\n{''.join(parts).rstrip()}"
         raise UsageError(f"{file}: {error}", hint=hint) from None
-    loaded = load_scenarios(text.encode(), path=str(file), environment=described, refuse=refusals_there)
+    loaded = load_scenarios(text.encode(), path=str(file), environment=described, find_rejections=find_static_rejections)
     if loaded.value is None:
         raise refused(loaded.errors, {str(file): text.encode()})
     assert loaded.value.scenarios[-1].id == sketch.id
@@ -73,16 +77,16 @@ def write_with_tests(file: Path, text: str, scenario: Scenario, described: Envir
     tests = test_file_of(file)
     shared: dict[str, Any] = {}
     if tests.is_file():
-        from meshkit_chaos.scenario.load_tests import shared_parts  # noqa: PLC0415  # start-up time
+        from meshkit_chaos.scenario.load_tests import shared_test_settings  # noqa: PLC0415  # start-up time
 
-        load_test_document(tests)  # what is wrong there is told before anything is written
-        shared = shared_parts(tests.read_bytes(), path=str(tests))
+        load_test_document(tests)  # report errors in the test file before writing anything
+        shared = shared_test_settings(tests.read_bytes(), path=str(tests))
     proposal = _proposed(scenario, described, shared)
     test_text = _with_tests(tests, file, proposal)
     _replace({file: text} if test_text is None else {file: text, tests: test_text})
     logger.info(f"{file}: scenario {scenario.id} added")
     if test_text is not None:
-        logger.info(f"{tests}: {counted(len(proposal.tests), 'test')} added; run with: meshkit-chaos test {tests}")
+        logger.info(f"{tests}: {format_count(len(proposal.tests), 'test')} added; run with: meshkit-chaos test {tests}")
     if not proposal.passes:
         logger.warning(
             f"{tests}: could not generate a test in which {scenario.id} passes; write its tests by hand, with the series "
@@ -96,7 +100,10 @@ def write_with_tests(file: Path, text: str, scenario: Scenario, described: Envir
 
 
 def _replace(texts: dict[Path, str]) -> None:
-    """Put new texts in place of files: all of them are on the disk before the first is put in its place."""
+    """Replace the content of several files. All new content is written to disk before the first file is replaced.
+
+    Raises UsageError if a file cannot be written.
+    """
     fresh = {path.resolve(): path.resolve().with_name(f".{path.name}.new") for path in texts}
     try:
         for path, text in texts.items():
@@ -114,11 +121,12 @@ def _replace(texts: dict[Path, str]) -> None:
 
 
 def test_file_of(file: Path) -> Path:
-    """The test document that belongs to a scenario document: beside it, ``.test`` before its ending."""
+    """Return the path of a scenario file's test file, which has ``.test`` before the extension."""
     return file.with_name(f"{file.stem}.test{file.suffix}")
 
 
 def _proposed(scenario: Scenario, described: EnvironmentDescription, shared: dict[str, Any]) -> Proposal:
+    """Generate tests for a scenario by simulating it in a temporary directory."""
     from meshkit_chaos.campaign.proposing import propose  # noqa: PLC0415  # start-up time
     from meshkit_chaos.execution.scenario_tests import short_lived_folder  # noqa: PLC0415  # start-up time
 
@@ -127,18 +135,22 @@ def _proposed(scenario: Scenario, described: EnvironmentDescription, shared: dic
 
 
 def _with_tests(tests: Path, file: Path, proposal: Proposal) -> str | None:
-    from meshkit_chaos.scenario.insertion import appended, quoted, spaced  # noqa: PLC0415  # start-up time
+    """Return the text of the test file with the proposed tests appended, or None if there are no tests to add.
+
+    The file need not exist. Raises UsageError if the tests cannot be inserted.
+    """
+    from meshkit_chaos.config.yaml_insertion import append_under_key, has_spaced_items, quote_if_needed  # noqa: PLC0415  # start-up time
 
     if not proposal.tests:
         return None
     if not tests.is_file():
         items = "\n".join("".join(f"  {line}\n" for line in item.splitlines()) for item in proposal.tests)
-        return f"version: 1\nscenarios: {quoted(file.name)}\n\ntests:\n{items}"
+        return f"version: 1\nscenarios: {quote_if_needed(file.name)}\n\ntests:\n{items}"
     text = _text(tests)
     try:
         for item in proposal.tests:
-            gap = "\n" if spaced(text, "tests") else ""
-            text = appended(text, "tests", gap + item)
+            gap = "\n" if has_spaced_items(text, "tests") else ""
+            text = append_under_key(text, "tests", gap + item)
     except ValueError as error:
         hint = (
             "nothing was written; add this to `tests` by hand, then add the scenario again:\n"

@@ -1,6 +1,6 @@
-"""Packs: what is ready for a mesh, as files. One folder of ``meshkit_chaos/packs`` is one pack; none is known by name here.
+"""Find and read packs, the ready-made scenario files for a known system.
 
-Gives packs with their one line, which is the heading of their page, and their files. Refuses a name that no pack has.
+Each directory of ``meshkit_chaos/packs`` is one pack. The heading of its README is its description.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ _PAGE: Final = "README.md"
 
 @dataclass(frozen=True, slots=True)
 class Pack:
-    """One folder of files for one mesh."""
+    """A directory of ready-made scenario, test and environment files for one system."""
 
     folder: Traversable
 
@@ -29,32 +29,33 @@ class Pack:
 
     @property
     def about(self) -> str:
-        """What its page says in the heading."""
+        """The pack's one-line description, which is the heading of its README."""
         heading = (self.folder / _PAGE).read_text(encoding="utf-8").partition("\n")[0]
         return heading.removeprefix("# ")
 
     def files(self) -> dict[str, str]:
-        """Text by path, relative to where it is laid down."""
+        """Return the text of each file of the pack, by relative path."""
         return dict(sorted(_texts(self.folder, "")))
 
 
 def _texts(folder: Traversable, above: str) -> Iterator[tuple[str, str]]:
+    """Yield the relative path and text of every file below ``folder``, with ``prefix`` before each path."""
     for one in folder.iterdir():
         if one.is_dir():
-            if one.name != "__pycache__":  # an installer may have compiled what a pack brings
+            if one.name != "__pycache__":  # an installer may have compiled a pack's Python files
                 yield from _texts(one, f"{above}{one.name}/")
         else:
             yield f"{above}{one.name}", one.read_text(encoding="utf-8")
 
 
 def packs() -> tuple[Pack, ...]:
-    """All that there are, by name."""
+    """Return all bundled packs, sorted by name."""
     folders = (importlib.resources.files("meshkit_chaos") / "packs").iterdir()
     return tuple(sorted((Pack(one) for one in folders if (one / _PAGE).is_file()), key=lambda pack: pack.name))
 
 
 def pack_named(name: str) -> Pack:
-    """Raises UsageError with what there is."""
+    """Return the pack with this name. Raises UsageError, listing the available packs, if there is none."""
     known = {pack.name: pack for pack in packs()}
     if name in known:
         return known[name]

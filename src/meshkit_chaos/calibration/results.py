@@ -6,9 +6,9 @@ from typing import Final, Literal
 
 from msgspec import Struct
 
-from meshkit_chaos.calibration.outages import Outage
+from meshkit_chaos.calibration.outage_scenarios import Outage
 from meshkit_chaos.judge.exit_code import DIRTY, FAIL, PASS, UNDECIDED
-from meshkit_chaos.slo.band import Goodness
+from meshkit_chaos.slo.threshold import Goodness
 
 Result = Literal["noticed", "expected", "stayed-good", "never-good", "no-data", "inconclusive"]
 BLIND: Final[frozenset[Result]] = frozenset({"stayed-good", "never-good", "no-data"})

@@ -12,20 +12,20 @@ from pathlib import Path
 
 from msgspec.structs import replace
 
-from meshkit_chaos.calibration.outages import OUTAGES, Outage, default_hold, outage_scenario
-from meshkit_chaos.calibration.reactions import reaction_of
+from meshkit_chaos.calibration.indicator_reactions import evaluate_reaction
+from meshkit_chaos.calibration.outage_scenarios import OUTAGES, Outage, build_outage_scenario, default_hold
 from meshkit_chaos.calibration.results import BLIND, CalibrationResult, OutageResult
 from meshkit_chaos.campaign.campaign import RUNS, Execute, RunOf
 from meshkit_chaos.clock import Clock, ulid
 from meshkit_chaos.errors import CannotRun
 from meshkit_chaos.journal import events as ev
-from meshkit_chaos.journal.reading import read_record
 from meshkit_chaos.journal.record import Record, fault_windows
-from meshkit_chaos.judge.assumptions import faults_bit, not_run, record_whole
-from meshkit_chaos.judge.conduct import judge_outcome
-from meshkit_chaos.judge.surroundings import environment_of, left_nothing
+from meshkit_chaos.journal.record_reader import read_record
+from meshkit_chaos.judge.assumptions import judge_fault_effects, judge_not_run, judge_record_integrity
+from meshkit_chaos.judge.environment_state import complete_teardown_evidence, determine_environment_state
+from meshkit_chaos.judge.run_outcome import judge_outcome
 from meshkit_chaos.plan import Capabilities, make_plan
-from meshkit_chaos.plan.refusing import refusals
+from meshkit_chaos.plan.feasibility import find_plan_rejections
 from meshkit_chaos.scenario.environment import EnvironmentDescription
 from meshkit_chaos.scenario.model import Scenario, ScenarioFile
 from meshkit_chaos.slo import Duration
@@ -52,7 +52,7 @@ class Calibration:
     @property
     def scenarios(self) -> dict[Outage, Scenario]:
         """The scenario to run for each kind of outage."""
-        return {one: outage_scenario(one, self.file, self.environment, hold=self.outage_length) for one in self.outages}
+        return {one: build_outage_scenario(one, self.file, self.environment, hold=self.outage_length) for one in self.outages}
 
 
 def calibrate(
@@ -65,7 +65,7 @@ def calibrate(
     results: list[OutageResult] = []
     interrupted = ""
     for outage, scenario in calibration.scenarios.items():
-        if reason := interrupted or stopped() or _unsupported(calibration, scenario):
+        if reason := interrupted or stopped() or _explain_unsupported(calibration, scenario):
             results.append(OutageResult(outage=outage, problem=reason))
             continue
         run = RunOf(run=ulid(clock), folder=out / RUNS / scenario.id / "001", repeat=1, subject={})
@@ -75,40 +75,42 @@ def calibrate(
             results.append(OutageResult(outage=outage, problem=error.with_hint))
             continue
         record = read_record(run.folder)
-        results.append(replace(_evaluated(outage, record, calibration.file), record=str(run.folder)))
+        results.append(replace(_evaluate_outage(outage, record, calibration.file), record=str(run.folder)))
         if results[-1].dirty:
             interrupted = "the environment was left dirty"
         elif (signal := record.first(ev.SignalReceived)) is not None:
             interrupted = f"{signal[1].signal} received"
-    return _combined(calibration, results)
+    return _combine_results(calibration, results)
 
 
-def _unsupported(calibration: Calibration, scenario: Scenario) -> str:
+def _explain_unsupported(calibration: Calibration, scenario: Scenario) -> str:
     """Return why the environment cannot run an outage scenario; empty if it can."""
-    reasons = refusals(scenario, calibration.environment, calibration.capabilities)
+    reasons = find_plan_rejections(scenario, calibration.environment, calibration.capabilities)
     return "; ".join(f"{one.reason} ({one.hint})" if one.hint else one.reason for one in reasons)
 
 
-def _evaluated(outage: Outage, record: Record, file: ScenarioFile) -> OutageResult:
+def _evaluate_outage(outage: Outage, record: Record, file: ScenarioFile) -> OutageResult:
     """Build the result of one outage from its record: each indicator's reaction, and the state of the environment."""
-    state, reason, _ = environment_of(record)
+    state, reason, _ = determine_environment_state(record)
     restored = state in ("clean", "untouched")
     # Many clusters need an operator to start again after losing every member. That is harmless once they are torn down.
     result = OutageResult(
-        outage=outage, rollback_problem="" if restored else reason, dirty=not (restored or left_nothing(record))
+        outage=outage, rollback_problem="" if restored else reason, dirty=not (restored or complete_teardown_evidence(record))
     )
-    if problem := _incomplete(record):
+    if problem := _explain_incomplete_outage(record):
         return replace(result, problem=problem)
     (window,) = fault_windows(record)
-    reactions = (reaction_of(record, one, window, good_when_down=one.name in file.good_when_down) for one in file.indicators)
+    reactions = (
+        evaluate_reaction(record, one, window, good_when_down=one.name in file.good_when_down) for one in file.indicators
+    )
     return replace(result, reactions=tuple(reactions))
 
 
-def _incomplete(record: Record) -> str:
+def _explain_incomplete_outage(record: Record) -> str:
     """Return why the record does not show every member down for the whole hold; empty if it does."""
-    if (never_started := not_run(record)) is not None:
+    if (never_started := judge_not_run(record)) is not None:
         return never_started.sentence
-    for finding in (record_whole(record), *faults_bit(record)):
+    for finding in (judge_record_integrity(record), *judge_fault_effects(record)):
         if finding.verdict == "invalid":
             return f"{finding.sentence} ({finding.hint})" if finding.hint else finding.sentence
     windows, aborted = fault_windows(record), record.first(ev.AbortDecided)
@@ -118,7 +120,7 @@ def _incomplete(record: Record) -> str:
     return ""
 
 
-def _combined(calibration: Calibration, results: Sequence[OutageResult]) -> CalibrationResult:
+def _combine_results(calibration: Calibration, results: Sequence[OutageResult]) -> CalibrationResult:
     """Combine the outages' results into a verdict, which is a failure if any indicator missed an outage."""
     reactions = [reaction for result in results for reaction in result.reactions]
     blind = tuple(dict.fromkeys(one.indicator for one in reactions if one.result in BLIND))

@@ -1,1 +1,4 @@
-"""One invocation: which scenarios, how often each, one after the other; its own small log says what was expected to run."""
+"""Invocations: select scenarios, run and repeat them in sequence, and log which runs were expected.
+
+The package also runs scenario tests, shrinks failing scenarios, and searches for the worst injection offset.
+"""

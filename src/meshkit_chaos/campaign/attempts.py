@@ -1,9 +1,8 @@
-"""Runs for a search: each an invocation of its own below one folder, and a log that says what each was made for.
+"""Execute and log the runs that `shrink` needs to minimise a failing scenario.
 
-Takes a campaign to make runs like, and an objective; answers whether one run of a scenario failed by that very objective, and
-by nothing less: a run that is inconclusive, invalid or not run did not. Every run is recorded as any other is, and can be
-judged, reported and recovered from. A search that is taken up again is given the outcomes of before, in their order, without
-new runs.
+Each run is a separate invocation below one directory, and a log records its purpose. A run counts as failed only if the chosen
+objective failed, so an inconclusive, invalid or not-run verdict does not count. Runs are recorded as usual, and can be
+evaluated, reported and recovered. A resumed search replays the earlier outcomes in order, without repeating their runs.
 """
 
 from __future__ import annotations
@@ -23,11 +22,11 @@ from meshkit_chaos.campaign.log import InvocationEnded, read_log
 from meshkit_chaos.campaign.shrinking import Stopped
 from meshkit_chaos.clock import Clock
 from meshkit_chaos.errors import JournalDamaged, JournalUnwritable, UsageError
-from meshkit_chaos.judge.repeats import objective_verdicts
+from meshkit_chaos.json_codec import convert, encode
+from meshkit_chaos.judge.repeat_decision import objective_verdicts
 from meshkit_chaos.judge.verdict import InvocationVerdict
 from meshkit_chaos.scenario.model import Scenario
 from meshkit_chaos.slo import Duration
-from meshkit_chaos.slo.codec import convert, encode
 
 LOG: Final = "shrink.jsonl"
 TRIES: Final = "tries"
@@ -35,7 +34,10 @@ Purpose = Literal["search", "confirm"]
 
 
 class SearchStarted(Struct, frozen=True, kw_only=True, tag_field="kind", tag="search.started"):
-    """What is searched for. ``run``: the failed run. A search is taken up again only for all the same."""
+    """The first line of a shrink log, which identifies the search.
+
+    ``run`` is the id of the failed run. A search can be resumed only if all fields are equal.
+    """
 
     schema: int = 1
     run: str
@@ -47,7 +49,10 @@ class SearchStarted(Struct, frozen=True, kw_only=True, tag_field="kind", tag="se
 
 
 class AttemptEnded(Struct, frozen=True, kw_only=True, tag_field="kind", tag="attempt.ended"):
-    """``form``: the digest of the scenario that was run. ``folder`` is relative to the search's."""
+    """The log line for one finished run of a shrink search.
+
+    ``form`` is the digest of the scenario that was run. ``folder`` is relative to the search's directory.
+    """
 
     form: str
     purpose: Purpose
@@ -60,7 +65,10 @@ Line = SearchStarted | AttemptEnded
 
 
 def read_search(folder: Path) -> tuple[SearchStarted, tuple[AttemptEnded, ...]]:
-    """Read what is whole. Raises JournalDamaged where there is no beginning."""
+    """Return the first line of the shrink log in ``folder`` and its attempts, up to the first unreadable line.
+
+    Raises JournalDamaged if the log is missing or does not start with ``search.started``.
+    """
     path = folder / LOG
     found: list[Line] = []
     for raw in path.read_bytes().splitlines() if path.is_file() else ():
@@ -74,9 +82,10 @@ def read_search(folder: Path) -> tuple[SearchStarted, tuple[AttemptEnded, ...]]:
 
 
 class Attempts:
-    """``like``: the campaign that runs are made like; its ``out`` is the search's folder. ``most``: runs of the search at most.
+    """The runner of a shrink search's candidate scenarios, which logs each outcome and enforces the budget.
 
-    ``until``: the monotonic instant (ns) after which the search makes no further run.
+    ``template`` is the campaign whose settings every run uses, and its ``out`` is the search's directory. ``max_runs`` and
+    ``budget`` limit the number of runs and the time of the search. They do not stop confirmation runs.
     """
 
     def __init__(
@@ -94,7 +103,10 @@ class Attempts:
             self._lines.append(encode(started))
 
     def _recall(self, started: SearchStarted) -> int:
-        """Take over the outcomes of before; how many tries there were. Raises UsageError for another search."""
+        """Load the outcomes of the search that is being resumed, and return the number of its last attempt.
+
+        Raises UsageError if the directory contains a different search.
+        """
         before, ended = read_search(self._like.out)
         if before != started:
             raise UsageError(
@@ -108,15 +120,18 @@ class Attempts:
         return max(numbers, default=0)
 
     def search(self, scenario: Scenario) -> bool:
+        """Return whether one search run of the scenario fails the objective. Raises Stopped if the budget is used up."""
         return self._outcome(scenario, "search")
 
     def confirm(self, scenario: Scenario) -> bool:
+        """Return whether one confirmation run of the scenario fails the objective. The budget does not apply."""
         return self._outcome(scenario, "confirm")
 
     def close(self) -> None:
         self._lines.close()
 
     def _outcome(self, scenario: Scenario, purpose: Purpose) -> bool:
+        """Return whether the scenario fails, using a logged outcome if one is left and a new run otherwise."""
         form = hashlib.sha256(encode(scenario)).hexdigest()[:16]
         if known := self._known.get((form, purpose)):
             failed = known.popleft()
@@ -129,12 +144,18 @@ class Attempts:
         return failed
 
     def _refuse_over_budget(self) -> None:
+        """Raise Stopped if the run limit or the time limit has been reached."""
         if self._most is not None and self.made >= self._most:
             raise Stopped(f"the budget of {self._most} runs is used up", over=False)
         if self._until is not None and self._clock.monotonic_ns() >= self._until:
             raise Stopped("the time budget is used up", over=False)
 
     def _run(self, scenario: Scenario, form: str, purpose: Purpose) -> bool:
+        """Run the scenario once, log the attempt, and return whether the objective failed.
+
+        Raises Stopped if the log cannot be written or the invocation ended early, or if the scenario cannot run and no run has
+        failed yet.
+        """
         self._number += 1
         relative = f"{TRIES}/{self._number:04d}"
         out = self._like.out / relative
@@ -146,7 +167,7 @@ class Attempts:
         except JournalUnwritable as error:
             raise Stopped(error.message, over=True) from error
         reason = _ended_early(out)
-        self.dirty = said.environment == "dirty" and bool(reason)  # otherwise it was torn down with its run
+        self.dirty = said.environment == "dirty" and bool(reason)  # otherwise the run tore it down
         if reason:
             raise Stopped(reason, over=True)
         if not self.failed and said.runs[0].verdict == "not-run":
@@ -154,9 +175,11 @@ class Attempts:
         return failed
 
     def _failed(self, said: InvocationVerdict) -> bool:
+        """Return whether the invocation's only run failed the objective that is being searched for."""
         return bool(said.runs) and objective_verdicts(said.runs[0]).get(self._objective) == "fail"
 
 
 def _ended_early(out: Path) -> str:
+    """Return why the invocation in ``out`` ended early, or an empty string if it finished normally."""
     last = read_log(out)[-1]
     return last.reason if isinstance(last, InvocationEnded) else "the invocation did not finish"

@@ -1,8 +1,8 @@
-"""Run the selected scenarios one after the other, each as often as its repeat plan asks, and judge every run from its record.
+"""Run the selected scenarios in sequence, repeat each as configured, and evaluate every run from its record.
 
-What is announced is on disk before it runs. A signal, an environment that stands and is dirty, or a lost record ends the
-campaign: what was announced and has no result is then a missing result, never silence. An environment that was torn down is
-nobody's trouble but its run's: the next one deploys afresh.
+Each run is announced in the invocation log before it starts. A signal, a dirty persistent environment or a lost record ends the
+campaign, and anything that was announced but has no result is then reported as missing. A dirty environment that was torn down
+affects only its own run, because the next run deploys a new one.
 """
 
 from __future__ import annotations
@@ -27,18 +27,18 @@ from meshkit_chaos.campaign.seeking import Search
 from meshkit_chaos.clock import Clock, ulid
 from meshkit_chaos.errors import CannotRun, ChaosError, EnvironmentDirty, JournalUnwritable
 from meshkit_chaos.journal import events as ev
-from meshkit_chaos.journal.reading import read_record
 from meshkit_chaos.journal.record import Record
-from meshkit_chaos.judge.invocation import invocation_verdict
-from meshkit_chaos.judge.judge import judge, refused
-from meshkit_chaos.judge.repeats import decide_scenario
-from meshkit_chaos.judge.surroundings import left_nothing
+from meshkit_chaos.journal.record_reader import read_record
+from meshkit_chaos.json_codec import encode_pretty
+from meshkit_chaos.judge.environment_state import complete_teardown_evidence
+from meshkit_chaos.judge.invocation_verdict import build_invocation_verdict
+from meshkit_chaos.judge.judge import judge, not_run_verdict
+from meshkit_chaos.judge.repeat_decision import decide_scenario
 from meshkit_chaos.judge.verdict import InvocationVerdict, Verdict
 from meshkit_chaos.plan import Capabilities, Plan, make_plan, without_faults
 from meshkit_chaos.scenario.environment import EnvironmentDescription
 from meshkit_chaos.scenario.model import Scenario
 from meshkit_chaos.slo import Duration
-from meshkit_chaos.slo.codec import encode_pretty
 
 RUNS: Final = "runs"
 VERDICT: Final = "verdict.json"
@@ -47,7 +47,7 @@ _CONTROLS: Final = 100_000
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RunOf:
-    """One run to be executed: its ULID, its folder, its number from 1, and what is tested."""
+    """One run to execute: its ULID, its directory, its repeat number (from 1) and the build under test."""
 
     run: str
     folder: Path
@@ -56,28 +56,42 @@ class RunOf:
 
 
 class Execute(Protocol):
-    """Run one plan and leave its record in the folder. Raises ChaosError only if the record could not be begun."""
+    """A callable that runs one plan and writes its record to the run's directory.
+
+    Raises ChaosError only if the record could not be started.
+    """
 
     def __call__(self, plan: Plan, run: RunOf) -> None: ...
 
 
 class Listener(Protocol):
-    """Is told, for people, what the journals do not say."""
+    """A receiver of progress events that the journals do not contain, for display to the user."""
 
-    def began(self, scenario: Scenario, number: int) -> None: ...
-    def judged(self, verdict: Verdict) -> None: ...
-    def refused(self, scenario: Scenario, reason: str) -> None: ...
+    def began(self, scenario: Scenario, number: int) -> None:
+        """Handle the start of the scenario's run with this repeat number."""
+        ...
+
+    def judged(self, verdict: Verdict) -> None:
+        """Handle the verdict of a finished run."""
+        ...
+
+    def refused(self, scenario: Scenario, reason: str) -> None:
+        """Handle a scenario that could not be run."""
+        ...
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Campaign:
-    """What is to be run, where, and who is told. ``selection`` is what was asked for, ``scenarios`` what that came to.
+    """The settings of one invocation: which scenarios to run, in which environment, and where to report progress.
 
-    ``lease`` and ``fencing``: under which lease of a shared environment, and its token. ``once``: one run of each scenario,
-    whatever comes of it. ``control``: each run is followed by the same without its faults. ``stopped`` is asked before each
-    run: why there shall be no further one, or nothing. ``was``: by its id, which id a renamed scenario had before. ``moment``:
-    when every run strikes; None: as drawn. ``search``: decides how many runs there are and when each of them strikes; they have
-    one seed. ``options``, ``built_from`` and ``ci_run`` are only recorded, as ``InvocationStarted`` describes.
+    ``selection`` is the selection as the user gave it, and ``scenarios`` is its result. ``lease`` and ``fencing`` are the lease
+    of a shared environment and its fencing token. ``once`` runs each scenario once, whatever the verdict. ``control`` follows
+    each run with a control run.
+
+    ``stop_reason`` is called before each run, and returns a reason to stop or an empty string. ``previous_ids`` maps the id of
+    a renamed scenario to its previous id. ``moment`` is the injection offset of every run, or None for a random one. ``search``
+    chooses the number of runs and their injection offsets, and all these runs share one seed. ``options``, ``built_from`` and
+    ``ci_run`` are only recorded, as ``InvocationStarted`` describes.
     """
 
     out: Path
@@ -106,7 +120,10 @@ class Campaign:
 
 
 def run_campaign(campaign: Campaign, clock: Clock) -> InvocationVerdict:
-    """Raises JournalUnwritable where the log cannot be written; what is on disk by then can still be judged."""
+    """Run all scenarios of the campaign, and return the verdict of the invocation.
+
+    Raises JournalUnwritable if the invocation log cannot be written. The runs that are on disk by then can still be evaluated.
+    """
     log = InvocationLog(campaign.out)
     started = _started(campaign, clock)
     verdicts: list[Verdict] = []
@@ -120,10 +137,11 @@ def run_campaign(campaign: Campaign, clock: Clock) -> InvocationVerdict:
         log.append(InvocationEnded(reason=reason))
     finally:
         log.close()
-    return invocation_verdict(started.invocation, started.scenarios, verdicts, subject=campaign.subject)
+    return build_invocation_verdict(started.invocation, started.scenarios, verdicts, subject=campaign.subject)
 
 
 def _started(campaign: Campaign, clock: Clock) -> InvocationStarted:
+    """Build the first line of the invocation log, which lists the scenarios that are expected to run."""
     return InvocationStarted(
         invocation=ulid(clock),
         tool=__version__,
@@ -158,7 +176,10 @@ def _started(campaign: Campaign, clock: Clock) -> InvocationStarted:
 
 
 def _run_scenario(campaign: Campaign, scenario: Scenario, log: InvocationLog, clock: Clock, verdicts: list[Verdict]) -> str:
-    """Run one scenario until its repeat plan is decided; why the campaign must stop, or nothing."""
+    """Repeat one scenario until its verdict is decided, and append the verdict of each run to ``verdicts``.
+
+    Returns the reason why the campaign must stop, or an empty string.
+    """
     mine: list[Verdict] = []
     began = clock.monotonic_ns()
     for number, drawn in _seeds(campaign.seed):
@@ -193,7 +214,11 @@ def _run_scenario(campaign: Campaign, scenario: Scenario, log: InvocationLog, cl
 
 
 def _run_control(campaign: Campaign, plan: Plan, run: RunOf, clock: Clock) -> str:
-    """Run the same without its faults; why the campaign must stop, or nothing. What is not announced counts for nobody."""
+    """Repeat a run without its faults, if the campaign has control runs.
+
+    Returns the reason why the campaign must stop, or an empty string. A control run is not announced in the invocation log, so
+    it does not count towards any verdict.
+    """
     if not campaign.control or plan.quiet:
         return ""
     if reason := campaign.stopped():
@@ -211,12 +236,16 @@ def _run_control(campaign: Campaign, plan: Plan, run: RunOf, clock: Clock) -> st
 
 
 def control_folder(run: Path) -> Path:
-    """Where the control of a run is kept: beside it, under a number that no run has, so that every version carries it along."""
+    """Return the directory of the control run that belongs to a run's directory.
+
+    It is a sibling with a number that no ordinary run has, so that every version of meshkit-chaos copies it along with the
+    runs.
+    """
     return run.with_name(str(_CONTROLS + int(run.name)))
 
 
 def _seeds(seed: int) -> Iterator[tuple[int, int]]:
-    """Numbers from 1, and a seed for each: the first run has the one that was asked for."""
+    """Yield run numbers from 1, each with its own seed. The first run uses ``seed`` itself."""
     number = 1
     while True:
         yield number, seed + number - 1
@@ -224,6 +253,7 @@ def _seeds(seed: int) -> Iterator[tuple[int, int]]:
 
 
 def _announce(campaign: Campaign, scenario: Scenario, number: int, log: InvocationLog, clock: Clock) -> RunOf:
+    """Choose the id and directory of the next run, and write them to the invocation log."""
     relative = f"{RUNS}/{scenario.id}/{number:03d}"
     run = RunOf(run=ulid(clock), folder=campaign.out / relative, repeat=number, subject=campaign.subject)
     log.append(RunAnnounced(scenario=scenario.id, number=number, run=run.run, folder=relative))
@@ -233,29 +263,37 @@ def _announce(campaign: Campaign, scenario: Scenario, number: int, log: Invocati
 def _refuse(
     campaign: Campaign, scenario: Scenario, log: InvocationLog, run: RunOf, error: ChaosError, verdicts: list[Verdict]
 ) -> None:
+    """Report that a scenario could not run to the listener and the log, and append a not-run verdict."""
     campaign.listener.refused(scenario, error.with_hint)
-    verdicts.append(refused(scenario, run=run.run, reason=error.message, subject=campaign.subject))
+    verdicts.append(not_run_verdict(scenario, run=run.run, reason=error.message, subject=campaign.subject))
     log.append(ScenarioRefused(scenario=scenario.id, reason=error.message))
 
 
 def _must_stop(record: Record, verdict: Verdict) -> str:
+    """Return why the campaign must stop after this run, or an empty string if it can continue."""
     if (signal := record.first(ev.SignalReceived)) is not None:
         return f"{signal[1].signal} received"
-    if verdict.environment == "dirty" and not left_nothing(record):
+    if verdict.environment == "dirty" and not complete_teardown_evidence(record):
         return "the environment was left dirty"
     if not record.crashed or (record.first(ev.WriterChanged) is not None and verdict.environment != "unknown"):
-        return ""  # a run that the watchdog has undone costs only its own verdict
+        return ""  # the watchdog rolled it back, so other runs are unaffected
     return "the run's journal could not be written completely"
 
 
 def write_verdict(folder: Path, verdict: Verdict) -> None:
-    """Write the derived ``verdict.json`` of a run; it can always be derived again, so a full disk is no reason to fail."""
+    """Write a run's ``verdict.json``.
+
+    Write errors such as a full disk are ignored, because the verdict can always be derived again.
+    """
     with contextlib.suppress(OSError):
         write_derived(folder / VERDICT, encode_pretty(verdict))
 
 
 def write_derived(path: Path, data: bytes) -> None:
-    """Put a derived document in its place, whole or not at all. Results may come from elsewhere: no link there is followed."""
+    """Atomically write a file that is derived from the records, such as a verdict or report.
+
+    The results directory may come from another machine, so symbolic links at the destination are not followed.
+    """
     temporary = path.with_name(f".{path.name}.new")
     try:
         temporary.unlink(missing_ok=True)

@@ -1,4 +1,4 @@
-"""The address of the CI run that started this process, from the variables that CI systems set. Pure."""
+"""The URL of the CI run that started this process, from the environment variables that CI systems set."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ _AZURE: Final = "/_build/results?buildId="
 
 
 def ci_run_url(variables: Mapping[str, str]) -> str:
-    """Knows GitHub Actions, Azure Pipelines, GitLab CI and Jenkins. Empty elsewhere."""
+    """Return the URL of the current run on GitHub Actions, Azure Pipelines, GitLab CI or Jenkins, or else ""."""
     github = [variables.get(f"GITHUB_{name}") for name in ("SERVER_URL", "REPOSITORY", "RUN_ID")]
     if all(github):
         return f"{github[0]}/{github[1]}{_GITHUB}{github[2]}"
@@ -24,7 +24,7 @@ def ci_run_url(variables: Mapping[str, str]) -> str:
 
 
 def artifacts_url(run_url: str) -> str:
-    """Where a CI run lists its artifacts, which include the report. Empty if that is not known."""
+    """Return the URL of a CI run's list of artifacts, which includes the report, or "" if it is unknown."""
     if _GITHUB in run_url:
         return f"{run_url}#artifacts"
     return f"{run_url}&view=artifacts" if _AZURE in run_url else ""

@@ -1,4 +1,4 @@
-"""A log of JSON lines: append-only, each line on disk when ``append`` returns, whole or not at all."""
+"""An append-only JSON Lines file. Each line is written completely or not at all, and is synced to disk."""
 
 from __future__ import annotations
 
@@ -6,14 +6,17 @@ import contextlib
 import os
 from pathlib import Path
 
+from meshkit_chaos.durable_files import make_folders, sync_folder
 from meshkit_chaos.errors import JournalUnwritable
-from meshkit_chaos.journal.durable import make_folders, sync_folder
 
 _HINT = "free some disk space, or choose another --out directory"
 
 
 class Lines:
-    """The writer. A new one refuses a file that is there; one that is ``resumed`` goes on behind the last whole line."""
+    """A durable, append-only writer of a JSON Lines file.
+
+    The file must not exist, unless ``resumed`` is set. A resumed writer continues after the last complete line.
+    """
 
     def __init__(self, path: Path, *, resumed: bool = False) -> None:
         self._path = path
@@ -28,11 +31,11 @@ class Lines:
             raise JournalUnwritable(f"{path} cannot be created: {error.strerror}", hint="choose another --out") from error
 
     def append(self, line: bytes) -> None:
-        """Raises JournalUnwritable; then nothing of the line is left."""
+        """Append a line and sync it to disk. On failure, remove the partial line and raise JournalUnwritable."""
         data = line + b"\n"
         before = os.fstat(self._descriptor).st_size
         try:
-            while data:  # a disk that is nearly full takes only a part
+            while data:  # a nearly full disk may accept only a part
                 data = data[os.write(self._descriptor, data) :]
             os.fsync(self._descriptor)
         except OSError as error:
@@ -45,7 +48,7 @@ class Lines:
 
 
 def _cut_torn(path: Path) -> None:
-    """Cut off a last line that was not written to its end."""
+    """Remove the last line of the file if it has no final newline."""
     whole = path.read_bytes().rpartition(b"\n")
     if whole[2]:
         os.truncate(path, len(whole[0]) + len(whole[1]))

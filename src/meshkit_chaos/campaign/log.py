@@ -1,4 +1,7 @@
-"""The invocation's log, ``invocation.jsonl``: written first, append-only. What it announces and nobody ran is missing."""
+"""The append-only log of an invocation, ``invocation.jsonl``.
+
+Scenarios and runs are logged before they start, so that any that never ran can be reported as missing.
+"""
 
 from __future__ import annotations
 
@@ -10,8 +13,8 @@ from msgspec import Struct
 
 from meshkit_chaos.campaign.lines import Lines
 from meshkit_chaos.errors import JournalDamaged
+from meshkit_chaos.json_codec import convert, encode
 from meshkit_chaos.scenario.model import Repeats
-from meshkit_chaos.slo.codec import convert, encode
 
 LOG: Final = "invocation.jsonl"
 
@@ -80,6 +83,8 @@ class ScenarioRefused(Struct, frozen=True, kw_only=True, tag_field="kind", tag="
 
 
 class RunEnded(Struct, frozen=True, kw_only=True, tag_field="kind", tag="run.ended"):
+    """The log line for a finished run, with its outcome."""
+
     scenario: str
     number: int
     outcome: str
@@ -95,7 +100,7 @@ Line = InvocationStarted | RunAnnounced | ScenarioRefused | RunEnded | Invocatio
 
 
 class InvocationLog:
-    """The writer. Every line is on disk when ``append`` returns."""
+    """The writer of ``invocation.jsonl``. Every line is on disk when ``append`` returns."""
 
     def __init__(self, folder: Path) -> None:
         self._lines = Lines(folder / LOG)
@@ -108,7 +113,10 @@ class InvocationLog:
 
 
 def read_log(folder: Path) -> tuple[Line, ...]:
-    """Read what is whole; a torn last line is left out. Raises JournalDamaged where there is no beginning."""
+    """Return the lines of the invocation log in ``folder``, up to the first incomplete or unreadable one.
+
+    Raises JournalDamaged if the log is missing or does not start with ``invocation.started``.
+    """
     path = folder / LOG
     if not path.is_file():
         raise JournalDamaged(f"{folder} contains no {LOG}", hint="pass the directory that you used as --out")

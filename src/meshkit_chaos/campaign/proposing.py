@@ -1,7 +1,7 @@
-"""Tests for a new scenario: worlds that were tried, one in which it passes and one for each objective in which it fails.
+"""Propose scenario tests for a new scenario: one in which it passes, and one that fails each objective.
 
-Takes a scenario and its environment; gives tests as text, each of which came out as it says. Where no world of the ones that
-are tried fits, there is no such test: nothing is proposed that was not seen.
+Candidate simulated behaviours (``world``) are run against the scenario, and a test is proposed only if it was seen to have the
+expected result. If no candidate fits, that test is omitted.
 """
 
 from __future__ import annotations
@@ -14,21 +14,25 @@ from typing import Any, Final, cast
 
 from meshkit_chaos import promql
 from meshkit_chaos.campaign.rehearsal import Rehearsed, rehearse
-from meshkit_chaos.promql.syntax import COMPARISONS, Binary, Number, walk
+from meshkit_chaos.promql.syntax_tree import COMPARISONS, Binary, Number, walk
 from meshkit_chaos.scenario.environment import EnvironmentDescription
 from meshkit_chaos.scenario.load_tests import load_tests
 from meshkit_chaos.scenario.model import FaultStep, Scenario
-from meshkit_chaos.scenario.world import BUILT_IN
+from meshkit_chaos.scenario.simulated_world import BUILT_IN_METRICS
 from meshkit_chaos.slo import Band, Duration, Indicator
-from meshkit_chaos.slo.band import Comparison
+from meshkit_chaos.slo.threshold import Comparison
 
 _SECOND: Final = Duration(10**9)
-_OVER: Final = 2  # so many times the limit is surely too late
+_OVER: Final = 2  # this multiple of a limit is certainly too late
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Proposal:
-    """``tests``: items of ``tests``, as text from the first column. ``never_failed``: objectives without a failing world."""
+    """The tests that are proposed for one scenario.
+
+    ``tests`` holds the items of the ``tests`` list as unindented YAML. ``passes`` is whether a passing test was found.
+    ``never_failed`` lists the objectives for which no failing test was found.
+    """
 
     tests: tuple[str, ...]
     passes: bool
@@ -38,7 +42,11 @@ class Proposal:
 def propose(
     scenario: Scenario, description: EnvironmentDescription, *, folder: Path, shared: Mapping[str, Any] | None = None
 ) -> Proposal:
-    """``folder`` takes the records of what is tried. ``shared``: what the test document says for all worlds, plain values."""
+    """Try simulated behaviours on a scenario, and return tests that make it pass and that fail each objective.
+
+    The records of the trial runs are written to ``folder``. ``shared`` holds the test file's settings for all tests, as plain
+    values.
+    """
     trial = _Trial(scenario, description, folder, shared or {})
     exported = {name for text in (shared or {}).get("series", {}) for name in promql.parse(text).metric_names}
     for series in _series_choices(scenario, frozenset(exported)):
@@ -53,11 +61,15 @@ def propose(
 
 
 def _key_objectives(scenario: Scenario) -> tuple[str, ...]:
+    """Return the ids of the objectives that count towards the verdict."""
     return tuple(objective.id for objective in scenario.objectives if not objective.informational)
 
 
 def _merged(trial: _Trial, failing: dict[str, str]) -> Iterator[str]:
-    """One test a world, with all objectives that were seen failing in it."""
+    """Yield one test as YAML for each distinct world in ``failing``, which maps objectives to worlds.
+
+    Each test expects all objectives that were seen to fail in its world.
+    """
     for world in dict.fromkeys(failing.values()):
         names = [name for name, found in failing.items() if found == world]
         blamed = names[0] if len(names) == 1 else f"[{', '.join(names)}]"
@@ -65,7 +77,7 @@ def _merged(trial: _Trial, failing: dict[str, str]) -> Iterator[str]:
 
 
 class _Trial:
-    """Runs a scenario in worlds given as text, and remembers."""
+    """A runner of one scenario in simulated behaviours ("worlds") given as YAML text, which caches the results."""
 
     def __init__(
         self, scenario: Scenario, description: EnvironmentDescription, folder: Path, shared: Mapping[str, Any]
@@ -75,9 +87,11 @@ class _Trial:
         self._seen: dict[str, Rehearsed] = {}
 
     def test_text(self, world: str, expected: str) -> str:
+        """Return a test of the scenario with this world and expectation, as a YAML list item."""
         return f"- scenario: {self._scenario.id}\n  world: {world}\n  expect: {expected}\n"
 
     def run(self, world: str) -> Rehearsed:
+        """Run the scenario in a world that is given as YAML, or return the cached result."""
         if world not in self._seen:
             document = f"version: 1\nscenarios: here\n{self._shared}tests:\n{self.test_text(world, 'pass')}"
             loaded = load_tests(document.encode(), path="proposal")
@@ -88,16 +102,18 @@ class _Trial:
         return self._seen[world]
 
     def comes_to(self, world: str, verdict: str) -> bool:
+        """Return whether the scenario gets this verdict in the simulated world."""
         return self.run(world).verdict.verdict == verdict
 
     def fails(self, world: str, objective: str) -> bool:
+        """Return whether the scenario fails in the simulated world, with this objective among the failures."""
         verdict = self.run(world).verdict
         failed = {finding.id for finding in verdict.findings if finding.verdict == "fail"}
         return verdict.verdict == "fail" and objective in failed
 
 
 def _failing(trial: _Trial, scenario: Scenario, series: str) -> Iterator[tuple[str, str]]:
-    """Each objective with the first world in which it fails."""
+    """Yield each required objective with the first candidate world in which it fails, if there is one."""
     worlds = tuple(_bad_worlds(scenario, series))
     for name in _key_objectives(scenario):
         found = next((world for world in worlds if trial.fails(world, name)), None)
@@ -106,17 +122,19 @@ def _failing(trial: _Trial, scenario: Scenario, series: str) -> Iterator[tuple[s
 
 
 def _limits(scenario: Scenario) -> tuple[Duration, Duration]:
+    """Return the shortest and the longest time limit of the objectives, or 4 s for both if there are none."""
     limits = [objective.within for objective in scenario.objectives if objective.within is not None]
     return min(limits, default=_SECOND * 4), max(limits, default=_SECOND * 4)
 
 
 def _held(scenario: Scenario) -> Duration:
-    """How long the steps last at least, as far as they say."""
+    """Return the sum of the ``hold`` times of the scenario's top-level fault steps."""
     holds = [step.hold for step in scenario.steps if isinstance(step, FaultStep) and step.hold is not None]
     return Duration(sum(hold.ns for hold in holds))
 
 
 def _good_worlds(scenario: Scenario, series: str) -> Iterator[str]:
+    """Yield simulated behaviours, as YAML, in which the system recovers fast enough that the scenario may pass."""
     shortest, _ = _limits(scenario)
     half = _rounded(shortest, 0.5)
     yield _world(f"leader back after: {half}", series)
@@ -127,6 +145,7 @@ def _good_worlds(scenario: Scenario, series: str) -> Iterator[str]:
 
 
 def _bad_worlds(scenario: Scenario, series: str) -> Iterator[str]:
+    """Yield simulated behaviours, as YAML, in which the system misbehaves so that an objective may fail."""
     _, longest = _limits(scenario)
     late, held = _rounded(longest, _OVER), _held(scenario)
     yield _world(f"leader back after: {late}", series)
@@ -140,18 +159,22 @@ def _bad_worlds(scenario: Scenario, series: str) -> Iterator[str]:
 
 
 def _rounded(limit: Duration, factor: float) -> Duration:
-    """A round number near ``factor`` times the limit: whole seconds where it has some."""
+    """Return ``factor`` times the limit, rounded to 1 s, 100 ms or 1 ms depending on its size."""
     ns = limit.ns * factor
     unit = 10**9 if ns >= 2 * 10**9 else 10**8 if ns >= 2 * 10**8 else 10**6
     return Duration(max(unit, round(ns / unit) * unit))
 
 
 def _world(own: str, series: str) -> str:
+    """Join a behaviour and a ``series`` entry into one YAML flow mapping. Either may be empty."""
     return "{" + ", ".join(part for part in (own, series) if part) + "}"
 
 
 def _series_choices(scenario: Scenario, exported: frozenset[str]) -> Iterator[str]:
-    """What the world may export, as text: nothing where every metric is there already."""
+    """Yield alternative ``series`` entries, as YAML, that simulate the metrics that the scenario lacks.
+
+    Yields one empty string if every queried metric is built in or already ``exported``.
+    """
     missing = [
         (indicator, selector)
         for indicator in scenario.indicators
@@ -168,24 +191,32 @@ def _series_choices(scenario: Scenario, exported: frozenset[str]) -> Iterator[st
 
 
 def _there(selector: promql.Selector, exported: frozenset[str]) -> bool:
-    """Whether every world has it: built-in metrics bear no labels but the member's."""
+    """Return whether every simulated world already exports the series that the selector reads.
+
+    Built-in metrics have no labels other than the member's.
+    """
     if selector.metric in exported or selector.metric == "up":
         return True
-    return selector.metric in BUILT_IN and not _equalities(selector)
+    return selector.metric in BUILT_IN_METRICS and not _equalities(selector)
 
 
 def _key(selector: promql.Selector) -> str:
+    """Return the metric name and its equality labels as a YAML key for ``series``."""
     labels = [f'{matcher.name}="{matcher.value}"' for matcher in _equalities(selector)]
     return f"'{selector.metric}{{{','.join(labels)}}}'" if labels else selector.metric
 
 
 def _equalities(selector: promql.Selector) -> Sequence[promql.Matcher]:
+    """Return the selector's ``=`` label matchers, except those for the metric name, member and instance."""
     own = (matcher for matcher in selector.matchers if matcher.name not in {"__name__", "member", "instance"})
     return [matcher for matcher in own if matcher.op == "=" and matcher.value and "'" not in matcher.value]
 
 
 def _form(form: str, indicator: Indicator, selector: promql.Selector) -> str:
-    """How one series behaves. ``first``: only the first one that a query reads moves, such as the numerator of a share."""
+    """Return YAML that gives a simulated series its values while the system is healthy and unhealthy.
+
+    With the shape ``first``, only the query's first series changes, such as the numerator of a ratio.
+    """
     good, bad = _alert_values(indicator) if indicator.alert else _values(indicator.band)
     if indicator.kind == "event":
         return "{rises: {good: 0, bad: 10}}"
@@ -199,7 +230,7 @@ def _form(form: str, indicator: Indicator, selector: promql.Selector) -> str:
 
 
 def _alert_values(indicator: Indicator) -> tuple[float, float]:
-    """A value at which the alert's first comparison with a number does not hold, and one at which it does."""
+    """Return a value at which the alert is quiet and one at which it fires, by its first numeric comparison."""
     for node in walk(promql.parse(indicator.query).root):
         if isinstance(node, Binary) and node.op in COMPARISONS and isinstance(node.right, Number):
             firing, quiet = _values(Band(cast("Comparison", node.op), node.right.value))
@@ -208,7 +239,7 @@ def _alert_values(indicator: Indicator) -> tuple[float, float]:
 
 
 def _values(band: Band) -> tuple[float, float]:
-    """A value in the band, and one well out of it."""
+    """Return one value that meets the threshold and one that clearly does not."""
     edge = band.value
     apart = max(1.0, abs(edge))
     if band.upper is not None:

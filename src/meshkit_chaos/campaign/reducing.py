@@ -1,7 +1,7 @@
-"""Smaller and gentler forms of a scenario: steps left out, structure taken away, numbers turned down.
+"""Ways to reduce a scenario: remove steps, simplify its structure, and make its numbers milder.
 
-Takes a scenario; gives others. Each is a value that was not yet checked: taking a step away may leave a reference to it, and
-whoever runs what is given here has the loader say first whether it still makes sense. Pure.
+The reduced scenarios are not validated. Removing a step may leave a reference to it, so callers must check each scenario with
+the loader before running it.
 """
 
 from __future__ import annotations
@@ -34,23 +34,26 @@ _SHORTEST_S: Final = 0.1
 _LEAST: Final = 1e-4
 _DIGITS: Final = 2
 _FINE: Final = 1.2
-"""Between a value that still fails and one that no longer does, a search ends when they are this near to each other."""
+"""A bisection ends when the ratio between its failing and passing values is at most this."""
 
 
 def about_only(scenario: Scenario, objective: str) -> Scenario:
-    """The same scenario with one objective, run once, and with the indicators that are then still needed."""
+    """Return the scenario with only one objective, a single run, and the indicators that it still needs."""
     kept = tuple(one for one in scenario.objectives if one.id == objective)
     return trimmed(structs.replace(scenario, objectives=kept, repeats=Repeats()))
 
 
 def trimmed(scenario: Scenario) -> Scenario:
-    """Without the indicators that nothing refers to."""
+    """Return the scenario without the indicators that nothing refers to."""
     used = used_indicators(scenario)
     return structs.replace(scenario, indicators=tuple(one for one in scenario.indicators if one.name in used))
 
 
 def removable(steps: Steps) -> tuple[str, ...]:
-    """The steps that can be left out, by their ids. A revert goes with its fault, a container with all that it holds."""
+    """Return the ids of the fault, wait and until steps, including nested ones.
+
+    A revert is removed together with its fault, and a parallel or repeat step when it becomes empty.
+    """
     found: list[str] = []
     for step in steps:
         match step:
@@ -66,7 +69,7 @@ def removable(steps: Steps) -> tuple[str, ...]:
 
 
 def without(scenario: Scenario, left_out: frozenset[str]) -> Scenario:
-    """The scenario without these steps, and without what then holds or undoes nothing."""
+    """Return the scenario without these steps, their reverts, and any parallel or repeat steps that become empty."""
 
     def change(step: Step) -> Steps:
         gone = step.revert if isinstance(step, RevertStep) else step.id
@@ -76,11 +79,12 @@ def without(scenario: Scenario, left_out: frozenset[str]) -> Scenario:
 
 
 def _changed(steps: Steps, change: Change) -> Steps:
-    """Every step changed, those inside others first; what holds nothing any more is gone."""
+    """Apply ``transform`` to every step, innermost first, and drop parallel and repeat steps that become empty."""
     return tuple(found for step in steps for found in _changed_one(step, change))
 
 
 def _changed_one(step: Step, change: Change) -> Steps:
+    """Apply ``transform`` to a step's nested steps and then to the step, and return the steps that replace it."""
     if isinstance(step, ParallelStep):
         branches = tuple(branch for branch in (_changed(branch, change) for branch in step.branches) if branch)
         return change(structs.replace(step, branches=branches)) if branches else ()
@@ -91,6 +95,7 @@ def _changed_one(step: Step, change: Change) -> Steps:
 
 
 def every_step(steps: Steps) -> Iterator[Step]:
+    """Yield all steps, including those nested in parallel and repeat steps."""
     for step in steps:
         yield step
         if isinstance(step, ParallelStep):
@@ -102,14 +107,14 @@ def every_step(steps: Steps) -> Iterator[Step]:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Simpler:
-    """A scenario with less structure. ``what`` says what was taken away."""
+    """A scenario with one piece of structure removed, and a description of that change."""
 
     what: str
     scenario: Scenario
 
 
 def simpler(scenario: Scenario) -> Iterator[Simpler]:
-    """Each way to take one piece of structure away, the largest pieces first."""
+    """Yield each way to remove one piece of structure, such as a repetition or a ramp, outermost steps first."""
     for step in every_step(scenario.steps):
         for what, made in _simpler(step):
             changed = _replaced(scenario, step.id, made)
@@ -118,10 +123,12 @@ def simpler(scenario: Scenario) -> Iterator[Simpler]:
 
 
 def _replaced(scenario: Scenario, name: str, made: Steps) -> Scenario:
+    """Return the scenario with one step replaced by other steps, and without indicators that become unused."""
     return trimmed(structs.replace(scenario, steps=_changed(scenario.steps, lambda one: made if one.id == name else (one,))))
 
 
 def _simpler(step: Step) -> Iterator[tuple[str, Steps]]:
+    """Yield each simpler version of a step, as a description and the steps that replace it."""
     match step:
         case RepeatStep():
             yield f"{step.id} without repetition", step.steps
@@ -134,7 +141,7 @@ def _simpler(step: Step) -> Iterator[tuple[str, Steps]]:
         case FaultStep():
             if step.ramp is not None:
                 yield f"{step.id} without its ramp", (structs.replace(step, ramp=None),)
-            for key, one in step.waits_for:
+            for key, one in step.wait_conditions:
                 yield f"{step.id} without waiting for {one.until}", (structs.replace(step, **{key: None}),)
             if step.target.share is not None:
                 yield (
@@ -147,9 +154,10 @@ def _simpler(step: Step) -> Iterator[tuple[str, Steps]]:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Dial:
-    """One number of a scenario. It is known to fail at ``value``; at ``gentlest`` it does least. ``turned`` sets it.
+    """One number in a scenario that can be made milder, such as a duration, a count or a fault parameter.
 
-    ``whole``: only whole numbers. ``written`` says a value for people.
+    The scenario is known to fail at ``value``, and ``gentlest`` is the mildest allowed value. ``apply`` returns the scenario
+    with another value, and ``format_value`` formats a value for display. ``whole`` allows only integers.
     """
 
     what: str
@@ -160,7 +168,10 @@ class Dial:
     whole: bool = False
 
     def between(self, failing: float, passing: float) -> float | None:
-        """The next value to try, in the middle by ratio; None when the two are near enough."""
+        """Return the next value to try between a failing and a passing one, or None if they are close enough.
+
+        This is the geometric mean, or the arithmetic mean for integers.
+        """
         if self.whole:
             middle = float(round((failing + passing) / 2))
         elif max(failing, passing) <= _FINE * min(failing, passing):
@@ -172,17 +183,18 @@ class Dial:
 
 
 def rounded(value: float) -> float:
-    """A number that people like to read: two digits."""
+    """Round to two significant digits, for readability."""
     return float(f"{value:.{_DIGITS - 1}e}")
 
 
 def dials(scenario: Scenario) -> Iterator[Dial]:
-    """Every number that can be turned down, or up where more is gentler, in the order of the steps."""
+    """Yield every number in the scenario that can be made milder, in the order of the steps."""
     for step in every_step(scenario.steps):
         yield from _dials(scenario, step)
 
 
 def _dials(scenario: Scenario, step: Step) -> Iterator[Dial]:
+    """Yield the numbers of one step that can be made milder."""
     match step:
         case FaultStep():
             if step.target.count is not None and step.target.count > 1:
@@ -208,6 +220,8 @@ def _dials(scenario: Scenario, step: Step) -> Iterator[Dial]:
 
 
 def _count(scenario: Scenario, step: FaultStep, count: int) -> Dial:
+    """Return the number of members that a fault targets as a value that can be reduced to 1."""
+
     def turned(value: float) -> Scenario:
         target = structs.replace(step.target, count=int(value))
         return _replaced(scenario, step.id, (structs.replace(step, target=target),))
@@ -217,6 +231,7 @@ def _count(scenario: Scenario, step: FaultStep, count: int) -> Dial:
 
 
 def _time_dial(scenario: Scenario, step: FaultStep | WaitStep, key: str, value: Duration) -> Iterator[Dial]:
+    """Yield the step's duration ``key`` as a value that can be shortened, unless it is already at the minimum."""
     if value.seconds <= _SHORTEST_S:
         return
 
@@ -233,7 +248,7 @@ def _time_dial(scenario: Scenario, step: FaultStep | WaitStep, key: str, value: 
 
 
 def _parameters(step: FaultStep) -> Iterator[tuple[str, Parameter]]:
-    """Those that have more and less, but for one that a ramp moves."""
+    """Yield the fault's given parameters that have milder and harsher values, except one that a ramp changes."""
     fault = CATALOGUE.get(step.fault)
     for parameter in fault.parameters if fault is not None else ():
         ramped = step.ramp is not None and step.ramp.parameter == parameter.name
@@ -242,6 +257,7 @@ def _parameters(step: FaultStep) -> Iterator[tuple[str, Parameter]]:
 
 
 def _parameter_dial(scenario: Scenario, step: FaultStep, name: str, parameter: Parameter) -> Iterator[Dial]:
+    """Yield a fault parameter as a value that can be made milder, unless it has no limit or is already at it."""
     value = parameter.number(step.parameters[name])
     limit = parameter.maximum if parameter.gentler == "more" else parameter.minimum
     if limit is None or value <= 0:

@@ -1,7 +1,7 @@
-"""Tests of scenarios: each in its world and in virtual time, or on a recorded run, and whether the judge says what is expected.
+"""Run scenario tests, and compare each verdict with the expected one.
 
-Takes a test, a scenario and an environment description; gives the verdict and every difference from what was expected. Starts
-nothing outside this process: members, roles and checks are staged. The record is written below the folder that is given.
+A test runs in virtual time against its simulated behaviour (``world``), or evaluates a recorded run. Members, roles and checks
+are simulated, so nothing starts outside this process. The record is written below the given directory.
 """
 
 from __future__ import annotations
@@ -15,20 +15,24 @@ from typing import Final
 from msgspec import structs
 
 from meshkit_chaos.campaign.sweeping import Struck, Sweep, moments_over, over_the_cycle
-from meshkit_chaos.environments.kinds.simulated.staged import StagedEnvironment, lease_in_force, staged_description
-from meshkit_chaos.environments.virtual_time import VirtualClock, VirtualTimeLoop, run_virtually
+from meshkit_chaos.environments.kinds.simulated.scripted_environment import (
+    ScriptedEnvironment,
+    effective_lease,
+    simulated_description,
+)
+from meshkit_chaos.environments.virtual_time import VirtualClock, VirtualTimeLoop, run_in_virtual_time
 from meshkit_chaos.errors import CannotRun
 from meshkit_chaos.journal.events import SignalReceived
-from meshkit_chaos.journal.reading import read_record
-from meshkit_chaos.judge.judge import judge, refused
+from meshkit_chaos.journal.record_reader import read_record
+from meshkit_chaos.judge.judge import judge, not_run_verdict
 from meshkit_chaos.judge.verdict import Verdict
-from meshkit_chaos.measure.sampler import Sampler, probes_of
+from meshkit_chaos.measure.sampler import Sampler, unique_probes
 from meshkit_chaos.plan import Plan, fault_steps, make_plan, without_faults
-from meshkit_chaos.run.runner import Order, run_once
-from meshkit_chaos.run.sampling import FLUSH_IN_VIRTUAL_TIME_S
+from meshkit_chaos.run.runner import RunRequest, run_once
+from meshkit_chaos.run.sample_collection import FLUSH_IN_VIRTUAL_TIME_S
 from meshkit_chaos.scenario.environment import EnvironmentDescription
 from meshkit_chaos.scenario.model import Repeats, Scenario
-from meshkit_chaos.scenario.world import Expected, ScenarioTest, World, WorldWindow
+from meshkit_chaos.scenario.simulated_world import ExpectedResult, ScenarioTest, World, WorldWindow
 from meshkit_chaos.slo import Duration
 
 _RUN: Final = "01TEST00000000000000000000"
@@ -37,9 +41,10 @@ _SEED: Final = 1
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Rehearsed:
-    """One test of one scenario. ``differences``: what came out otherwise than expected, in sentences; empty if nothing did.
+    """The result of one test of one scenario.
 
-    ``sweep``: what came of strikes at other moments, where the mesh has a cycle.
+    ``differences`` has a sentence for each deviation from the expected result. ``sweep`` holds the results at other injection
+    offsets, if the simulated system has a lease cycle.
     """
 
     test: ScenarioTest
@@ -50,17 +55,18 @@ class Rehearsed:
 
     @property
     def ok(self) -> bool:
+        """Whether the test had the expected result."""
         return not self.differences
 
     @property
     def verdicts(self) -> tuple[Verdict, ...]:
-        """Of every moment that was struck at, the tested one first."""
+        """The verdicts at all injection offsets, starting with the tested offset."""
         return (self.verdict, *(one.verdict for one in self.sweep.strikes)) if self.sweep is not None else (self.verdict,)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Untested:
-    """A key objective that no test makes fail: nobody has seen that it can."""
+    """An objective that counts towards the verdict, but that no test has shown to be able to fail."""
 
     scenario: str
     objective: str
@@ -69,16 +75,17 @@ class Untested:
 def rehearse(
     test: ScenarioTest, scenario: Scenario, description: EnvironmentDescription, *, folder: Path, base: Path
 ) -> Rehearsed:
-    """Run one test. ``folder`` (new) takes the record; ``base`` is where the paths of recorded runs begin.
+    """Run one test of a scenario, and compare the verdict with the expected one.
 
-    Raises JournalDamaged where a recorded run cannot be read at all.
+    The record is written to ``folder``, which must be new. Paths of recorded runs are relative to ``base``. Raises
+    JournalDamaged if a recorded run cannot be read at all.
     """
     if test.record is not None:
         verdict = judge(read_record(base / test.record), scenario=scenario)
     else:
         verdict = staged(scenario, test.world, description, folder=folder)
     own = tuple(differences(test.expected, verdict))
-    lease = lease_in_force(test.world, description) if test.record is None and fault_steps(scenario.steps) else None
+    lease = effective_lease(test.world, description) if test.record is None and fault_steps(scenario.steps) else None
     if lease is None:
         return Rehearsed(test=test, scenario=scenario.id, verdict=verdict, differences=own)
     sweep = _swept(test, scenario, description, cycle=lease.renewed, folder=folder)
@@ -89,7 +96,7 @@ def rehearse(
 def _swept(
     test: ScenarioTest, scenario: Scenario, description: EnvironmentDescription, *, cycle: Duration, folder: Path
 ) -> Sweep:
-    """Strike at moments over a whole cycle. Each has a record of its own beside the first one."""
+    """Run the test at injection offsets spread over a whole cycle. Each run is recorded next to ``folder``."""
     spread = structs.replace(scenario, spread=cycle)
     found = []
     for number, moment in enumerate(moments_over(cycle), start=1):
@@ -108,35 +115,35 @@ def staged(
     moment: Duration | None = None,
     control: bool = False,
 ) -> Verdict:
-    """Run a scenario once in a world, and judge it.
+    """Run a scenario once in virtual time against a simulated behaviour, and return its verdict.
 
-    ``moment``: after the baseline; by default as its ``spread`` says. ``control``: without its faults.
+    ``moment`` is the injection offset, which by default follows from the scenario's ``spread``. ``control`` omits the faults.
     """
     loop = VirtualTimeLoop()
     clock = VirtualClock(loop)
-    mesh = staged_description(description)
-    environment = StagedEnvironment(
-        mesh, taking_place(world, scenario), clock, marker=_RUN, probes=probes_of(scenario.indicators)
+    mesh = simulated_description(description)
+    environment = ScriptedEnvironment(
+        mesh, taking_place(world, scenario), clock, marker=_RUN, probes=unique_probes(scenario.indicators)
     )
     once = structs.replace(scenario, repeats=Repeats())
     try:
         plan = make_plan(once, mesh, environment.capabilities(), seed=_SEED, moment=moment)
     except CannotRun as error:
         loop.close()
-        return refused(once, run=_RUN, reason=error.message, subject={})
+        return not_run_verdict(once, run=_RUN, reason=error.message, subject={})
     plan = without_faults(plan) if control else plan
-    run_virtually(loop, _run(_order(plan, environment, clock, folder), environment, clock))
+    run_in_virtual_time(loop, _run(_order(plan, environment, clock, folder), environment, clock))
     record = read_record(folder)
-    for _, received in record.of(SignalReceived):  # meant for the command: no world sends one
+    for _, received in record.of(SignalReceived):  # meant for the command; simulations send no signals
         signal.raise_signal(signal.Signals[received.signal])
     return judge(record)
 
 
 def taking_place(world: World, scenario: Scenario) -> World:
-    """The world, with its ``leader back after`` as what the faults do where they hit only whom ``roles`` names.
+    """Return the world with ``leader back after`` turned into an outage, if faults target only its own ``roles``.
 
-    Such a mesh has several leaders, or others than the one that a world has by itself. That one need not be hit, and then
-    nothing would come of what the world says.
+    Such a system has several leaders, or other leaders than the simulation's built-in one. The faults might miss the built-in
+    leader, and the setting would then have no effect.
     """
     said = world.election is not None or not world.elects or world.lease is not None
     roles = {step.target.role for step in fault_steps(scenario.steps)}
@@ -146,16 +153,18 @@ def taking_place(world: World, scenario: Scenario) -> World:
     return structs.replace(world, out_of_order=(*world.out_of_order, lost))
 
 
-async def _run(order: Order, environment: StagedEnvironment, clock: VirtualClock) -> None:
+async def _run(order: RunRequest, environment: ScriptedEnvironment, clock: VirtualClock) -> None:
+    """Execute one run, and then close its simulated environment."""
     try:
         await run_once(order, clock)
     finally:
         await environment.close()
 
 
-def _order(plan: Plan, environment: StagedEnvironment, clock: VirtualClock, folder: Path) -> Order:
+def _order(plan: Plan, environment: ScriptedEnvironment, clock: VirtualClock, folder: Path) -> RunRequest:
+    """Build the runner's input for one run in a simulated environment, without a watchdog."""
     metrics = plan.environment.metrics
-    return Order(
+    return RunRequest(
         run=_RUN,
         plan=plan,
         folder=folder,
@@ -177,14 +186,14 @@ def _order(plan: Plan, environment: StagedEnvironment, clock: VirtualClock, fold
             clock=clock,
             client=environment.client(),
         ),
-        readers=(environment.told,),
+        readers=(environment.on_event,),
         watched=False,
         flush_every_s=FLUSH_IN_VIRTUAL_TIME_S,
     )
 
 
-def differences(expected: Expected, verdict: Verdict) -> Iterator[str]:
-    """Where a verdict is not the expected one, in sentences."""
+def differences(expected: ExpectedResult, verdict: Verdict) -> Iterator[str]:
+    """Yield a sentence for each way in which a verdict differs from the test's expectation."""
     found = {finding.id: finding for finding in verdict.findings if finding.about == "objective"}
     if expected.verdict is not None and verdict.verdict != expected.verdict:
         yield f"expected {expected.verdict}, got {verdict.verdict}: {reason(verdict)}"
@@ -203,12 +212,15 @@ def differences(expected: Expected, verdict: Verdict) -> Iterator[str]:
 
 
 def _contains(sentence: str, phrase: str) -> bool:
-    """Also accept the earlier wording of the phrase that the manual suggested for ``says``."""
+    """Return whether the sentence contains the phrase, treating "did not bite" in it as "did not take effect".
+
+    Existing tests may use that wording in ``says``.
+    """
     return phrase.replace("did not bite", "did not take effect") in sentence
 
 
 def reason(verdict: Verdict) -> str:
-    """The sentence of the finding that decided, or of the first objective where everything passed."""
+    """Return the sentence of the finding that decided the verdict, or of the first objective if all passed."""
     counted = [finding for finding in verdict.findings if not finding.informational]
     decisive = [finding for finding in counted if finding.verdict == verdict.verdict]
     objectives = [finding for finding in decisive if finding.about == "objective"]
@@ -216,7 +228,7 @@ def reason(verdict: Verdict) -> str:
 
 
 def untested(scenarios: Iterable[Scenario], results: Sequence[Rehearsed]) -> tuple[Untested, ...]:
-    """The key objectives that no test that came out as expected has made fail."""
+    """Return the objectives that count towards a verdict, but that no successful test has made fail."""
     failed = {
         (result.scenario, finding.id)
         for result in results

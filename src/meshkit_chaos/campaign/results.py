@@ -1,4 +1,4 @@
-"""The results of an invocation, derived again from its folder: from the log and the journals, from nothing else."""
+"""Load the results of an invocation from its directory, by evaluating only its log and its run records."""
 
 from __future__ import annotations
 
@@ -11,19 +11,22 @@ from msgspec import structs
 from meshkit_chaos.campaign.campaign import RUNS, control_folder
 from meshkit_chaos.campaign.log import InvocationStarted, RunAnnounced, ScenarioRefused, read_log
 from meshkit_chaos.errors import JournalDamaged
-from meshkit_chaos.journal.reading import read_record
 from meshkit_chaos.journal.record import Record
+from meshkit_chaos.journal.record_reader import read_record
 from meshkit_chaos.journal.store import JOURNAL, read_journal
-from meshkit_chaos.judge.invocation import invocation_verdict
+from meshkit_chaos.judge.environment_state import complete_teardown_evidence, determine_environment_state
+from meshkit_chaos.judge.invocation_verdict import build_invocation_verdict
 from meshkit_chaos.judge.judge import judge
-from meshkit_chaos.judge.surroundings import environment_of, left_nothing
 from meshkit_chaos.judge.verdict import Finding, InvocationVerdict, Verdict
 from meshkit_chaos.scenario.model import Scenario, ScenarioFile
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Results:
-    """``records`` and ``folders`` are in the order of the verdict's runs; a record is None where there is none to show."""
+    """The results of one invocation: its first log line, its verdict, and the records of its runs.
+
+    ``records`` and ``folders`` are in the order of the verdict's runs. A record is None if it is missing or unreadable.
+    """
 
     started: InvocationStarted
     verdict: InvocationVerdict
@@ -32,7 +35,11 @@ class Results:
 
 
 def read_results(out: Path, *, what_if: ScenarioFile | None = None) -> Results:
-    """Judge every announced run of an invocation. Raises JournalDamaged where the folder holds no invocation."""
+    """Evaluate every announced run of the invocation in ``out``.
+
+    ``what_if`` supplies other scenario definitions to evaluate with. Raises JournalDamaged if the directory contains no
+    invocation.
+    """
     lines = read_log(out)
     started = lines[0]
     assert isinstance(started, InvocationStarted)
@@ -48,31 +55,44 @@ def read_results(out: Path, *, what_if: ScenarioFile | None = None) -> Results:
         for line, record in zip(announced, records, strict=True)
     ]
     controls = tuple(_controls(announced, folders, out, scenarios))
-    joined = invocation_verdict(started.invocation, started.scenarios, verdicts, subject=started.subject, controls=controls)
+    joined = build_invocation_verdict(
+        started.invocation, started.scenarios, verdicts, subject=started.subject, controls=controls
+    )
     return Results(started=started, verdict=joined, records=records, folders=folders)
 
 
 def left_dirty(out: Path) -> tuple[Path, ...]:
-    """The runs in an invocation's folder, or in a run's own, whose journals alone say that something is left broken."""
+    """Return the directories of the runs whose journals show that they left their environment dirty.
+
+    ``out`` is the directory of an invocation or of a single run.
+    """
     journals = (out / JOURNAL, *sorted((out / RUNS).glob(f"*/*/{JOURNAL}")))
     return tuple(journal.parent for journal in journals if journal.is_file() and _is_dirty(journal.parent))
 
 
 def torn_down(folder: Path) -> bool:
-    """Whether nothing is left of what a run deployed: then there is nothing to recover. Its journal must be readable."""
+    """Return whether everything that the run in ``folder`` deployed is gone, so that nothing needs recovery.
+
+    The run's journal must be readable.
+    """
     entries, _, _ = read_journal(folder)
-    return bool(left_nothing(Record(entries=tuple(entries))))
+    return bool(complete_teardown_evidence(Record(entries=tuple(entries))))
 
 
 def _is_dirty(folder: Path) -> bool:
+    """Return whether the journal in a run's directory shows a dirty environment. An unreadable journal does not."""
     try:
         entries, _, _ = read_journal(folder)
     except JournalDamaged:
         return False
-    return environment_of(Record(entries=tuple(entries)))[0] == "dirty"
+    return determine_environment_state(Record(entries=tuple(entries)))[0] == "dirty"
 
 
 def _record(folder: Path, out: Path) -> Record | None:
+    """Return the record of the run in ``folder``, or None if it is unreadable.
+
+    Raises JournalDamaged if ``folder`` is outside the invocation's directory ``out``.
+    """
     if not folder.resolve().is_relative_to(out.resolve()):
         raise JournalDamaged(f"the invocation log refers to a run outside its own directory: {folder}")
     try:
@@ -82,7 +102,7 @@ def _record(folder: Path, out: Path) -> Record | None:
 
 
 def _judged(line: RunAnnounced, record: Record, invocation: InvocationStarted, scenario: Scenario | None) -> Verdict:
-    """The verdict of an announced run. Which run that is, the announcement says: another run's record says nothing of it."""
+    """Return the verdict of an announced run, treating a record that belongs to another run as damaged."""
     began = record.started
     if began is not None and (began.run, began.plan.scenario.id) == (line.run, line.scenario):
         return judge(record, scenario=scenario)
@@ -97,7 +117,7 @@ def _judged(line: RunAnnounced, record: Record, invocation: InvocationStarted, s
 def _controls(
     announced: Sequence[RunAnnounced], folders: Sequence[Path], out: Path, scenarios: Mapping[str, Scenario]
 ) -> Iterator[Verdict]:
-    """What the control runs say, where there were any. Only a record that says of itself that it is one is believed."""
+    """Yield the verdicts of the control runs. A record counts only if its own journal marks it as a control run."""
     for line, folder in zip(announced, folders, strict=True):
         beside = control_folder(folder) if folder.name.isdecimal() else None
         record = _record(beside, out) if beside is not None and (beside / JOURNAL).is_file() else None
@@ -111,7 +131,7 @@ def _title(line: RunAnnounced, invocation: InvocationStarted) -> str:
 
 
 def _without_record(line: RunAnnounced, started: InvocationStarted, refusal: str | None) -> Verdict:
-    """A run that was announced and left no record: refused with a reason, or missing."""
+    """Return the verdict of an announced run that left no record: not-run if rejected, otherwise inconclusive."""
     name, sentence = (
         ("can-run", f"{line.scenario} was not run: {refusal}") if refusal else ("has-record", "the run left no journal")
     )

@@ -1,9 +1,8 @@
-"""At which moment of its window does a fault hurt most? Strike evenly first, then on both sides of the worst.
+"""Search the injection window for the offset at which a fault does the most harm.
 
-Takes the window, the verdicts so far and the time they took; gives the moment of the next run, or none when the budget is
-spent. Pure. It looks for a peak and assumes no shape: how long a mesh needs may jump at one moment of its cycle and fall slowly
-behind it. So the wider of the two gaps beside the worst moment is halved each time, until both are narrow; then the worst is
-struck again.
+The search first spreads injections evenly over the window, and then refines around the worst offset until its budget is used
+up. It assumes no particular shape, because the recovery time may jump at one point of the system's cycle and then fall slowly.
+Each step halves the wider of the two gaps next to the worst offset. Once both gaps are narrow, the worst offset is repeated.
 """
 
 from __future__ import annotations
@@ -13,35 +12,43 @@ from dataclasses import dataclass
 from typing import Final
 
 from meshkit_chaos.judge.verdict import Finding, Verdict
-from meshkit_chaos.plan import drawn_moment
+from meshkit_chaos.plan import seeded_injection_offset
 from meshkit_chaos.slo import Duration
 
 _EVENLY: Final = 0.5
-"""This share of the budget goes to strikes that cover the window."""
+"""The share of the budget that is spent on covering the window evenly."""
 _NARROW: Final = 64
-"""A gap that is this part of the window is not halved any more: when a mesh is ready varies by as much."""
+"""A gap of at most the window divided by this is not halved, because readiness times vary by as much."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Search:
-    """``runs``: at most so many. ``lasting``: after so long none begins. ``seed``: where the even strikes begin."""
+    """A search for the injection offset with the worst result.
+
+    It makes at most ``runs`` runs, and starts none after ``time_budget``. ``seed`` determines the first of the evenly spread
+    offsets.
+    """
 
     seed: int
     runs: int
     lasting: Duration | None = None
 
     def next_moment(self, window: Duration, done: Sequence[Verdict], *, taken: int) -> Duration | None:
-        """``taken``: how long the search has lasted, in ns."""
+        """Return the injection offset of the next run, given the verdicts so far, or None if the budget is used up."""
         spent = max(len(done) / self.runs, taken / self.lasting.ns if self.lasting else 0)
         if spent >= 1:
             return None
         worst = worst_strike(done)
         if spent < _EVENLY or worst is None:
-            return drawn_moment(window, seed=self.seed + len(done))
+            return seeded_injection_offset(window, seed=self.seed + len(done))
         return _beside(worst[0].moment or 0, [one.moment or 0 for one in done], window)
 
 
 def _beside(worst: int, struck: Iterable[int], window: Duration) -> Duration:
+    """Return the middle of the wider gap between the worst offset and its tried neighbours, all given in ns.
+
+    If both gaps are already narrow, return the worst offset itself.
+    """
     moments = list(struck)
     before = max((one for one in moments if one < worst), default=0)
     behind = min((one for one in moments if one > worst), default=window.ns)
@@ -50,7 +57,10 @@ def _beside(worst: int, struck: Iterable[int], window: Duration) -> Duration:
 
 
 def worst_strike(verdicts: Iterable[Verdict]) -> tuple[Verdict, Finding] | None:
-    """The run in which an objective came off worst, and what was found of it. Runs that prove nothing are left out."""
+    """Return the verdict and the finding with the worst result for an objective, or None if none was measured.
+
+    Invalid runs and runs that did not start are ignored.
+    """
     found = [
         (verdict, finding)
         for verdict in verdicts
@@ -62,14 +72,17 @@ def worst_strike(verdicts: Iterable[Verdict]) -> tuple[Verdict, Finding] | None:
 
 
 def _was_seen(finding: Finding) -> bool:
-    """A time without an end is one where it is surely too long, and else only says that nobody saw the end."""
+    """Return whether a finding has a measured time or share that can be ranked.
+
+    A time without an upper bound counts only if it failed. Otherwise it shows only that the end was not observed.
+    """
     if finding.measured is None:
         return finding.share is not None
     return finding.measured.hi is not None or finding.verdict == "fail"
 
 
 def _badness(finding: Finding) -> tuple[bool, bool, float, int]:
-    """A failure first, then what had no end, then how much of its limit it took."""
+    """Return a sort key that ranks failures highest, then unbounded times, then the share of the limit used."""
     failed = finding.verdict == "fail"
     if (time := finding.measured) is not None:
         return failed, time.hi is None, (time.lo if time.hi is None else time.hi) / (time.limit or 1), time.lo

@@ -1,4 +1,4 @@
-"""Which scenarios of a file are meant: by id, by glob, by tag. Pure."""
+"""Select the scenarios of a file by id, glob pattern or tag."""
 
 from __future__ import annotations
 
@@ -8,13 +8,14 @@ from fnmatch import fnmatchcase
 
 from meshkit_chaos.errors import UsageError
 from meshkit_chaos.scenario.model import Scenario
-from meshkit_chaos.scenario.names import any_same
+from meshkit_chaos.scenario.names import have_common_name
 
 
 def select(scenarios: Sequence[Scenario], *, patterns: Sequence[str], tags: Sequence[str]) -> tuple[Scenario, ...]:
-    """Those that fit any pattern (all, where there is none) and bear any of the tags (where there are some), in file order.
+    """Return the scenarios that match any of the patterns and have any of the tags, in file order.
 
-    Raises UsageError for a plain id that is not there; a glob or a tag that fits nothing selects nothing.
+    An empty list of patterns or tags does not restrict the selection. Raises UsageError for an unknown plain id, whereas a glob
+    or tag without a match just selects nothing.
     """
     ids = [scenario.id for scenario in scenarios]
     for pattern in patterns:
@@ -28,5 +29,5 @@ def select(scenarios: Sequence[Scenario], *, patterns: Sequence[str], tags: Sequ
         scenario
         for scenario in scenarios
         if (not patterns or any(fnmatchcase(scenario.id, pattern) for pattern in patterns))
-        and (not tags or any_same(tags, scenario.tags))
+        and (not tags or have_common_name(tags, scenario.tags))
     )

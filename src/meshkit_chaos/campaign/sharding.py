@@ -1,8 +1,8 @@
-"""One part of a selection, for CI jobs that share the work: ``I/N`` means the I-th of N parts.
+"""Split the selected scenarios among parallel CI jobs. ``I/N`` is the I-th of N shards.
 
-Takes the selected scenarios in file order; gives every N-th of them, beginning with the I-th: so each scenario is in exactly
-one part, and parts differ by one scenario at most. Refuses more parts than scenarios: an empty part would be a job that
-judged nothing, and it must neither fail the night nor look like evidence. Pure.
+A shard has every N-th scenario in file order, starting with the I-th. Each scenario is therefore in exactly one shard, and
+shard sizes differ by at most one. More shards than scenarios are rejected, because an empty shard evaluates nothing and must
+neither fail the nightly run nor count as evidence.
 """
 
 from __future__ import annotations
@@ -12,22 +12,22 @@ from dataclasses import dataclass
 from typing import Final
 
 from meshkit_chaos.errors import UsageError
-from meshkit_chaos.judge.phrases import counted
 from meshkit_chaos.scenario.model import Scenario
+from meshkit_chaos.text_formatting import format_count
 
 _FORM: Final = re.compile(r"([1-9]\d{0,3})/([1-9]\d{0,3})")
 
 
 @dataclass(frozen=True, slots=True)
 class Shard:
-    """``number`` counts from 1."""
+    """One of several equal parts of the selected scenarios, for one CI job. ``number`` counts from 1."""
 
     number: int
     of: int
 
     @classmethod
     def parse(cls, text: str) -> Shard:
-        """Read ``I/N``. Raises UsageError."""
+        """Parse ``I/N``. Raises UsageError if the text is invalid."""
         found = _FORM.fullmatch(text)
         if found is None or int(found[1]) > int(found[2]):
             raise UsageError(
@@ -40,11 +40,12 @@ class Shard:
         return f"{self.number}/{self.of}"
 
     def part(self, scenarios: tuple[Scenario, ...]) -> tuple[Scenario, ...]:
-        """This part of the scenarios. Raises UsageError where there are fewer scenarios than parts."""
+        """Return the scenarios that belong to this shard. Raises UsageError if there are fewer scenarios than shards."""
         if self.of > len(scenarios):
             raise UsageError(
-                f"--shard {self}: only {counted(len(scenarios), 'scenario')} selected, so a shard would be empty",
-                hint=f"split the scenarios into at most {counted(len(scenarios), 'shard')}, and use the same total in every "
+                f"--shard {self}: only {format_count(len(scenarios), 'scenario')} selected, so a shard would be empty",
+                hint=f"split the scenarios into at most {format_count(len(scenarios), 'shard')}, and use the same total "
+                "in every "
                 "CI job",
             )
         return scenarios[self.number - 1 :: self.of]

@@ -1,13 +1,12 @@
-"""The smallest sequence of faults, and the gentlest numbers, with which a scenario still fails.
+"""Find the fewest faults and the mildest values with which a failing scenario still fails.
 
-Takes a scenario that failed, and two questions that may be asked: does a scenario make sense (``sound``), and did one run of
-it fail as that one did (``attempt``)? Gives the smallest one that was found, with runs made of it afterwards. Failures are
-random, so no reduction is kept for one failing run: each is decided by a sequential test with stated error rates, and the
-last one is run again, afresh, because runs that chose a scenario say too much in its favour.
+The caller supplies callbacks that validate a scenario and run it once. Failures are random, so one failing run never justifies
+a reduction: a sequential test with stated error rates decides each one. The final scenario is confirmed with new runs, because
+the runs that selected it are biased in its favour.
 
-Steps are left out by delta debugging (A. Zeller, R. Hildebrandt, *Simplifying and Isolating Failure-Inducing Input*, 2002),
-then structure is taken away, then numbers are turned down by bisection. It knows no clock and no I/O; asked the same
-questions and given the same answers it goes the same way, which is how an interrupted search is taken up again.
+The search removes steps by delta debugging (A. Zeller, R. Hildebrandt, *Simplifying and Isolating Failure-Inducing Input*,
+2002), then simplifies the structure, and then reduces numbers by bisection. It uses no clock and no I/O. The same outcomes
+always lead to the same steps, which allows an interrupted search to be resumed.
 """
 
 from __future__ import annotations
@@ -19,15 +18,17 @@ from typing import Final, Protocol
 
 from meshkit_chaos.campaign.reducing import Dial, dials, removable, simpler, without
 from meshkit_chaos.campaign.sequential import SequentialTest, suited_to
+from meshkit_chaos.json_codec import encode
 from meshkit_chaos.scenario.model import Scenario
-from meshkit_chaos.slo.codec import encode
 
 _ENOUGH_FAILURES: Final = 3
 
 
 class Stopped(Exception):
-    """The search ends here. ``over``: no run whatever is made any more (somebody interrupted, the environment is broken);
-    otherwise the budget is spent, and what was found is still run again.
+    """Raised to end a shrink search early.
+
+    ``over`` means that no further run is possible, because of an interrupt or a broken environment. Otherwise the budget is
+    used up, and the best scenario so far is still confirmed.
     """
 
     def __init__(self, reason: str, *, over: bool) -> None:
@@ -36,17 +37,24 @@ class Stopped(Exception):
 
 
 class ShrinkProgress(Protocol):
-    """Is told, for people, how it goes."""
+    """A receiver of the progress of a shrink search, for display to the user."""
 
-    def measured(self, failures: int, runs: int, test: SequentialTest | None) -> None: ...
-    def decided(self, what: str, kept: bool, failures: int, runs: int) -> None: ...
+    def measured(self, failures: int, runs: int, test: SequentialTest | None) -> None:
+        """Handle the measured failure rate of the original scenario. ``test`` is None if it never failed."""
+        ...
+
+    def decided(self, what: str, kept: bool, failures: int, runs: int) -> None:
+        """Handle the decision to keep or discard the reduction that ``what`` describes."""
+        ...
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Questions:
-    """The two questions, and how they are asked. Of a form that was chosen, ``again`` asks the second one by runs of its own.
+    """The callbacks and limits of a shrink search.
 
-    ``first``: so many runs are made at most to see the failure again. ``confirm``: so many are made of what was found.
+    ``is_valid`` checks a candidate scenario. ``attempt`` runs it once and returns whether it failed like the original, and
+    ``confirm_attempt`` does the same with separate runs for the chosen scenario. At most ``initial_runs`` runs are made to
+    reproduce the failure, and ``confirm_runs`` runs to confirm the result.
     """
 
     sound: Callable[[Scenario], bool]
@@ -60,9 +68,11 @@ class Questions:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Shrunk:
-    """``failures`` of ``runs`` that were made of ``scenario`` after it was chosen. ``stopped``: why the search did not end.
+    """The smallest failing scenario that a shrink search found.
 
-    ``test`` is None where the failure was not seen again: then nothing was reduced.
+    ``failures`` and ``runs`` count the confirmation runs. ``reductions`` describes the changes that were kept. ``stopped`` is
+    why the search ended early, if it did. ``test`` is None if the failure was not reproduced, and nothing was reduced in that
+    case.
     """
 
     scenario: Scenario
@@ -74,13 +84,13 @@ class Shrunk:
 
     @property
     def confirmed(self) -> bool:
-        """Whether its own runs, too, say that it still fails."""
+        """Whether the confirmation runs also show that the reduced scenario still fails."""
         return self.test is not None and self.failures >= 2 and self.failures / self.runs > self.test.seldom
 
 
 @dataclass(slots=True)
 class _Found:
-    """A form that still fails, and what was done to get there."""
+    """A reduced scenario that still fails, and a description of the change that produced it."""
 
     scenario: Scenario
     what: str
@@ -88,6 +98,8 @@ class _Found:
 
 @dataclass(slots=True)
 class _Search:
+    """The state of a shrink search: the reductions accepted so far, and the cached decision for each candidate."""
+
     asked: Questions
     test: SequentialTest
     forms: list[_Found]
@@ -95,10 +107,14 @@ class _Search:
 
     @property
     def best(self) -> Scenario:
+        """The smallest scenario so far that still fails."""
         return self.forms[-1].scenario
 
     def keeps(self, scenario: Scenario, what: str) -> bool:
-        """Whether a form still fails; then it is the best one from now on. None is decided twice."""
+        """Return whether a candidate is valid and still fails, and if so make it the best scenario.
+
+        Decisions are cached, so no candidate is tested twice.
+        """
         if scenario == self.best:
             return False
         key = encode(scenario)
@@ -109,6 +125,7 @@ class _Search:
         return self.decisions[key]
 
     def given(self, outcomes: Sequence[bool], stopped: str) -> Shrunk:
+        """Return the search's result for the best scenario, given the outcomes of its confirmation runs."""
         return Shrunk(
             scenario=self.best,
             failures=sum(outcomes),
@@ -119,6 +136,7 @@ class _Search:
         )
 
     def _still_fails(self, scenario: Scenario, what: str) -> bool:
+        """Run a candidate until the sequential test decides, report the decision, and return whether it still fails."""
         outcomes: list[bool] = []
         while (state := self.test.decide(outcomes)) == "open":
             outcomes.append(self.asked.attempt(scenario))
@@ -127,12 +145,15 @@ class _Search:
 
 
 def _last_words(said: Iterable[str]) -> tuple[str, ...]:
-    """What was done; of a number that was turned down in several turns, the last."""
+    """Return the descriptions of reductions, keeping only the last for a number that was reduced several times."""
     return tuple({line.partition(": ")[0]: line for line in said}.values())
 
 
 def shrink(scenario: Scenario, asked: Questions) -> Shrunk:
-    """Search, and run what was found again. Never raises ``Stopped``: what was found until then is what it gives."""
+    """Reduce a failing scenario as far as it still fails, and confirm the result with new runs.
+
+    Never raises ``Stopped``. A search that is stopped returns the best scenario so far.
+    """
     try:
         failures, runs = _measured(scenario, asked)
     except Stopped as stop:
@@ -152,7 +173,7 @@ def shrink(scenario: Scenario, asked: Questions) -> Shrunk:
 
 
 def _measured(scenario: Scenario, asked: Questions) -> tuple[int, int]:
-    """How often it fails, by as many runs as it takes to see it fail a few times."""
+    """Run the scenario until it has failed a few times or the run limit is reached, and return (failures, runs)."""
     failures = runs = 0
     while runs < asked.first and failures < _ENOUGH_FAILURES:
         failures += asked.attempt(scenario)
@@ -161,7 +182,7 @@ def _measured(scenario: Scenario, asked: Questions) -> tuple[int, int]:
 
 
 def _leave_out_steps(search: _Search) -> None:
-    """Delta debugging: halves, then smaller parts, until no single step can be left out."""
+    """Remove steps by delta debugging: try halves and then smaller parts, until no single step can be removed."""
     whole = search.best
     steps, parts = removable(whole.steps), 2
     while len(steps) > 1:
@@ -175,6 +196,7 @@ def _leave_out_steps(search: _Search) -> None:
 
 
 def _cut(steps: tuple[str, ...], parts: int) -> list[tuple[str, ...]]:
+    """Split step ids into consecutive parts of nearly equal size."""
     ends = [len(steps) * number // parts for number in range(parts + 1)]
     return [steps[begin:end] for begin, end in pairwise(ends)]
 
@@ -182,7 +204,7 @@ def _cut(steps: tuple[str, ...], parts: int) -> list[tuple[str, ...]]:
 def _smaller(
     search: _Search, whole: Scenario, steps: tuple[str, ...], parts: Sequence[tuple[str, ...]]
 ) -> tuple[str, ...] | None:
-    """The first part that still fails by itself, or the first one that is not needed."""
+    """Return the first part of the steps, or else the first complement of a part, that still fails, or None."""
     rests = [tuple(name for name in steps if name not in part) for part in parts]
     for kept in dict.fromkeys((*parts, *rests)):
         left_out = [name for name in steps if name not in kept]
@@ -193,18 +215,21 @@ def _smaller(
 
 
 def _take_structure_away(search: _Search) -> None:
+    """Apply structural simplifications, such as removing a repetition, for as long as the scenario still fails."""
     while any(search.keeps(form.scenario, form.what) for form in simpler(search.best)):
         pass
 
 
 def _turn_numbers_down(search: _Search) -> None:
-    """Each number by itself, in the order of the steps."""
+    """Make each number in the scenario as mild as possible, one at a time and in the order of the steps."""
     for what in [dial.what for dial in dials(search.best)]:
         for dial in [found for found in dials(search.best) if found.what == what]:
             _turn_down(search, dial)
 
 
 def _turn_down(search: _Search, dial: Dial) -> None:
+    """Bisect one number to the mildest value at which the scenario still fails."""
+
     def fails(value: float) -> bool:
         return search.keeps(dial.turned(value), f"{dial.what}: {dial.written(value)}")
 
@@ -219,7 +244,7 @@ def _turn_down(search: _Search, dial: Dial) -> None:
 
 
 def _confirmed(search: _Search, stopped: str) -> Shrunk:
-    """Run the best form afresh; where it does not hold what it promised, go back to the one before it."""
+    """Confirm the best scenario with new runs, falling back to the previous reduction if it no longer fails."""
     while True:
         outcomes: list[bool] = []
         try:
@@ -233,5 +258,8 @@ def _confirmed(search: _Search, stopped: str) -> Shrunk:
 
 
 def _lost(search: _Search, outcomes: Sequence[bool]) -> bool:
-    """Whether runs afresh say that a reduction no longer fails. The scenario itself is never given up for another."""
+    """Return whether confirmation runs show that the latest reduction no longer fails.
+
+    This is never true for the original scenario, which has no fallback.
+    """
     return len(search.forms) > 1 and search.test.decide(outcomes) == "no-longer"

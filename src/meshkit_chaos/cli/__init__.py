@@ -1,4 +1,4 @@
-"""Commands, exit codes, and the one place where real adapters are built."""
+"""The command-line interface: its entry point, commands and exit codes."""
 
 from __future__ import annotations
 
@@ -7,23 +7,23 @@ import sys
 
 
 def collect_rarely() -> None:
-    """Look for reference cycles seldom: what commands build are large trees of values that all stay.
+    """Make the cyclic garbage collector run less often, because commands build large, long-lived object trees.
 
-    With Python's own thresholds, a third of the time that lint needs for a large document went into looking through them.
+    With Python's default thresholds, garbage collection took a third of the time needed to lint a large file.
     """
     gc.set_threshold(200_000, 20, 100)
 
 
 def main() -> None:
-    """The console script. The two answers that need nothing are given before anything is imported."""
+    """Run the ``meshkit-chaos`` console script and exit. ``--version`` is answered before the commands are imported."""
     if sys.argv[1:] == ["--version"]:
-        from meshkit_chaos import __version__  # noqa: PLC0415  # start-up time is the point
+        from meshkit_chaos import __version__  # noqa: PLC0415  # start-up time
 
         sys.stdout.write(f"meshkit-chaos {__version__}\n")
         sys.exit(0)
     collect_rarely()
-    from meshkit_chaos.cli.app import run  # noqa: PLC0415  # as above
+    from meshkit_chaos.cli.app import run  # noqa: PLC0415  # start-up time
 
     code = run(sys.argv[1:])
-    gc.freeze()  # else Python takes all modules apart, cycle by cycle, before it ends: a tenth of a short command
+    gc.freeze()  # skips garbage collection at exit, which takes a tenth of a short command's time
     sys.exit(code)

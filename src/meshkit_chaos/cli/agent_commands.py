@@ -1,8 +1,9 @@
-"""Nothing that is printed is a command to a CI agent, unless it is meant as one.
+"""Escape output that a CI agent would otherwise execute as a logging command.
 
-GitHub's runner and Azure's agent read what a job prints, and obey what looks like a command, whoever wrote it: a scenario's
-title, a member's last words. GitHub takes ``::name::`` at the beginning of a line and ``##[name]`` anywhere, Azure ``##vso[…]``
-anywhere. All output of a command line goes through :func:`guarded`, which puts a blank into such marks; JSON keeps its value.
+GitHub's runner and Azure's agent execute anything in a job's output that looks like a command, even if it comes from a scenario
+title or a member's log. GitHub recognises ``::name::`` at the start of a line and ``##[name]`` anywhere. Azure recognises
+``##vso[…]`` anywhere. All CLI output passes through :func:`sanitized_output`, which inserts a space into these markers. JSON
+output is escaped instead, so that its value does not change.
 """
 
 from __future__ import annotations
@@ -17,7 +18,7 @@ from typing import IO, Any, Final, TextIO
 
 import click
 
-# Both services compare as .NET does by default: characters without a width count as not there.
+# Both agents use .NET's default string comparison, which ignores zero-width characters.
 _NOTHING: Final = (
     "[\\x00-\\x08\\x0e-\\x1f\\x7f-\\x84\\x86-\\x9f\\xad\\u200b-\\u200f\\u202a-\\u202e\\u2060-\\u206f\\ufe00-\\ufe0f\\ufeff]*"
 )
@@ -26,31 +27,33 @@ _FIRST_ON_A_LINE: Final = (
     rf"((?:\A|(?<=[\r\n]))(?:{_NOTHING}[^\S\r\n])*{_NOTHING}:)"
     rf"(?={_NOTHING}:{_NOTHING}[a-zA-Z][a-zA-Z-]*(?: [^\r\n]*?)?:{_NOTHING}:)"
 )
-"""Both are compiled when the first text needs it: few do, and a command starts quickly."""
+"""The patterns are compiled on first use, because few texts need them and start-up time matters."""
 
 
 def harmless(text: str) -> str:
-    """The text with a blank in whatever an agent would obey."""
+    """Return the text with a space inserted into every marker that a CI agent would execute as a command."""
     text = re.sub(_MARK, "# ", text) if _may_hold_a_mark(text) else text
     return re.sub(_FIRST_ON_A_LINE, r"\1 ", text) if text.count(":") > 3 else text
 
 
 def harmless_json(text: str) -> str:
-    """The same document, written so that no string in it holds such a mark."""
+    """Return equivalent JSON in which ``##[`` and ``##vso[`` markers are hidden from CI agents by Unicode escapes."""
     return re.sub(_MARK, r"\\u0023", text) if _may_hold_a_mark(text) else text
 
 
 def _may_hold_a_mark(text: str) -> bool:
+    """Return whether the text could contain a ``##[`` or ``##vso[`` CI command. This is a cheap pre-check."""
     return "[" in text and text.count("#") > 1
 
 
 class _Guarded:
-    """A text stream that lets nothing through but :func:`harmless` text. Bytes that are written to it are JSON documents."""
+    """A text stream wrapper that escapes CI commands in all output. Bytes written to its buffer must be JSON."""
 
     def __init__(self, stream: TextIO) -> None:
         self.beneath = stream
 
     def write(self, text: str) -> int:
+        """Write the text with its CI commands escaped, and return the length of the original text."""
         self.beneath.write(harmless(text))
         return len(text)
 
@@ -60,6 +63,7 @@ class _Guarded:
 
     @property
     def buffer(self) -> _GuardedBytes:
+        """The underlying binary stream, wrapped so that CI commands in JSON output are escaped."""
         return _GuardedBytes(self.beneath.buffer)
 
     def __getattr__(self, name: str) -> Any:
@@ -67,10 +71,13 @@ class _Guarded:
 
 
 class _GuardedBytes:
+    """A binary stream wrapper that escapes CI commands in the JSON that is written to it."""
+
     def __init__(self, stream: IO[bytes]) -> None:
         self._beneath = stream
 
     def write(self, data: bytes) -> int:
+        """Write the JSON bytes with their CI commands escaped, and return the length of the original data."""
         self._beneath.write(harmless_json(data.decode("utf-8", "surrogateescape")).encode("utf-8", "surrogateescape"))
         return len(data)
 
@@ -80,7 +87,7 @@ class _GuardedBytes:
 
 @contextlib.contextmanager
 def guarded() -> Iterator[None]:
-    """Guard standard output and standard error, as far as there are any, until the end of the block."""
+    """Escape CI commands in everything written to stdout and stderr inside the block. A missing stream is skipped."""
     with contextlib.ExitStack() as both:
         if sys.stdout is not None:
             both.enter_context(contextlib.redirect_stdout(_guard(sys.stdout)))
@@ -90,16 +97,17 @@ def guarded() -> Iterator[None]:
 
 
 def _guard(stream: TextIO) -> Any:
+    """Wrap a text stream so that CI commands are escaped. An ASCII stream is switched to UTF-8 first."""
     if isinstance(stream, io.TextIOWrapper) and codecs.lookup(stream.encoding).name == "ascii":
-        stream.reconfigure(encoding="utf-8", errors="replace")  # click would do so behind the guard's back
+        stream.reconfigure(encoding="utf-8", errors="replace")  # otherwise click does this itself, and bypasses the wrapper
     return _Guarded(stream)
 
 
 def print_commands(lines: str) -> None:
-    """Print lines of which each is meant as one command to the agent. Behind its beginning, none can hold a second one."""
+    """Print each line as one command for the CI agent, escaping any further command inside the line."""
     print_exactly("".join(line[:2] + re.sub(_MARK, "# ", line[2:]) for line in lines.splitlines(keepends=True)))
 
 
 def print_exactly(data: str | bytes) -> None:
-    """Print what must arrive as it is, such as bytes to be signed."""
+    """Print data to stdout without escaping CI commands, for output that must be exact, such as bytes to be signed."""
     click.echo(data, nl=False, file=getattr(sys.stdout, "beneath", None))

@@ -1,4 +1,4 @@
-"""The command group: names and one-line summaries only. A command's module is imported when that command is asked for."""
+"""The root command group and its error handling. Each command's module is imported only when it is needed."""
 
 from __future__ import annotations
 
@@ -62,17 +62,20 @@ _GROUPS: Final[dict[str, dict[str, tuple[str, str]]]] = {
         "native": ("native", "Build, verify and compare native (ahead-of-time compiled) binaries."),
     },
 }
-"""For each task, its commands with their modules and summaries."""
+"""The commands of each help section, with each command's module name and summary."""
 _COMMANDS: Final = {name: entry for group in _GROUPS.values() for name, entry in group.items()}
 DIRTY, USAGE, INTERNAL = 3, 4, 5
 
 
 class _Lazy(CommandGroup):
+    """The root command group, which imports a command's module only when that command is requested."""
+
     def list_commands(self, ctx: click.Context) -> list[str]:
         del ctx
         return list(_COMMANDS)
 
     def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:
+        """Import and return the named command, or return None if there is no such command."""
         del ctx
         if cmd_name not in _COMMANDS:
             return None
@@ -82,7 +85,7 @@ class _Lazy(CommandGroup):
         return command
 
     def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
-        """List the commands by task, without importing them."""
+        """Write the help's list of commands, grouped by task, without importing the commands."""
         del ctx
         width = max(map(len, _COMMANDS))
         for task, commands in _GROUPS.items():
@@ -108,7 +111,7 @@ add_verbosity_options(cli, hidden=False)
 
 
 def run(arguments: Sequence[str]) -> int:
-    """Run one command line and give its exit code; no traceback for what is not our own mistake."""
+    """Run one command line and return its exit code. Only internal errors print a traceback."""
     with guarded(), logging_to_stderr(), tracking_exit_status() as status:
         code, broke = _run(arguments)
         if broke and code != DIRTY and status.results is not None and _left_dirty(status.results):
@@ -117,7 +120,7 @@ def run(arguments: Sequence[str]) -> int:
 
 
 def _run(arguments: Sequence[str]) -> tuple[int, bool]:
-    """The exit code, and whether the command broke before it could give one itself."""
+    """Run the command and log any error. Return the exit code, and whether the command ended with an exception."""
     try:
         result = cli.main(args=list(arguments), prog_name="meshkit-chaos", standalone_mode=False)
     except click.ClickException as error:
@@ -136,15 +139,15 @@ def _run(arguments: Sequence[str]) -> tuple[int, bool]:
         return INTERNAL, True
     except OSError as error:
         return _refused_by_the_system(error), True
-    except Exception as error:  # noqa: BLE001  # the border: whatever comes here is ours, and has its own exit code
+    except Exception as error:  # noqa: BLE001  # anything else is an internal error, which has its own exit code
         log_internal_error(error)
         return INTERNAL, True
     return result if isinstance(result, int) else 0, False
 
 
 def _refused_by_the_system(error: OSError) -> int:
-    """Say it to whoever can mend it; the exit code."""
-    from meshkit_chaos.cli.system_problems import as_operators  # noqa: PLC0415  # only where something broke
+    """Log an operating system error and return the exit code. An error that the user cannot fix counts as internal."""
+    from meshkit_chaos.cli.system_problems import as_operators  # noqa: PLC0415  # only needed after an error
 
     told = as_operators(error)
     if told is None:
@@ -157,8 +160,11 @@ def _refused_by_the_system(error: OSError) -> int:
 
 
 def _left_dirty(out: Path) -> bool:
-    """Look into the journals, and into nothing else: the rest may be what broke."""
-    from meshkit_chaos.campaign.results import left_dirty, torn_down  # noqa: PLC0415  # only where something broke
+    """Log each run in ``out`` that left its environment dirty, and return whether there is such a run.
+
+    Only the journals are read, because any other part of the results may have caused the error.
+    """
+    from meshkit_chaos.campaign.results import left_dirty, torn_down  # noqa: PLC0415  # only needed after an error
 
     runs = left_dirty(out)
     for folder in runs:
@@ -172,6 +178,7 @@ def _left_dirty(out: Path) -> bool:
 
 
 def _show(error: ChaosError) -> None:
+    """Log the error's message and hint."""
     if isinstance(error, DocumentError):
         logger.error(error.message)
         return

@@ -1,4 +1,4 @@
-"""``bisect``: from a scenario that fails to the commit that did it."""
+"""The ``bisect`` command, which finds the commit that made a scenario fail."""
 
 from __future__ import annotations
 
@@ -7,16 +7,16 @@ from typing import Final
 
 import click
 
+from meshkit_chaos.bisect.bisect_run import PAGE, BisectOptions, find_failed_night, run_bisect
+from meshkit_chaos.bisect.commit_runs import CommitOptions
+from meshkit_chaos.bisect.search_report import format_bisect_text
 from meshkit_chaos.cli.histories import HISTORY
 from meshkit_chaos.cli.options import ALLOW, ENVIRONMENT_FILE, FILE, FORMAT, OUT, SOURCE, VARS, json_text, pairs, window
-from meshkit_chaos.culprit.bisect_run import PAGE, BisectOptions, find_failed_night, run_bisect
-from meshkit_chaos.culprit.commit_runs import CommitOptions
-from meshkit_chaos.culprit.explaining import bisect_text
 from meshkit_chaos.errors import UsageError
 from meshkit_chaos.history.opening import PLACE
+from meshkit_chaos.json_codec import to_plain_data
 from meshkit_chaos.logs import logger
 from meshkit_chaos.slo import Ratio
-from meshkit_chaos.slo.codec import builtins
 
 _NO_ANSWER: Final = 2
 
@@ -160,11 +160,14 @@ def bisect_command(
             click.echo("null")
         return 0
     result = run_bisect(options, asked, night)
-    click.echo(json_text(builtins(result)) if form == "json" else f"\n{bisect_text(result)}\nAll runs: {out / PAGE}")
-    return 0 if result.answered else _NO_ANSWER
+    click.echo(
+        json_text(to_plain_data(result)) if form == "json" else f"\n{format_bisect_text(result)}\nAll runs: {out / PAGE}"
+    )
+    return 0 if result.is_conclusive else _NO_ANSWER
 
 
 def _certainty(text: str) -> float:
+    """Parse ``--certainty`` into a probability. Raises UsageError unless it is between 50% and 99.9%."""
     try:
         share = float(Ratio.parse(text).value)
     except ValueError as error:

@@ -1,4 +1,4 @@
-"""``calibrate``: freeze and kill all members, and report which indicators noticed."""
+"""The ``calibrate`` command, which freezes and kills all members and reports which indicators detect the outage."""
 
 from __future__ import annotations
 
@@ -7,8 +7,8 @@ from pathlib import Path
 import click
 import msgspec
 
-from meshkit_chaos.calibration.outages import OUTAGES, Outage
-from meshkit_chaos.calibration.text import calibration_text
+from meshkit_chaos.calibration.outage_scenarios import OUTAGES, Outage
+from meshkit_chaos.calibration.text_report import format_calibration
 from meshkit_chaos.cli.histories import HISTORY
 from meshkit_chaos.cli.options import ALLOW, BUILT, ENVIRONMENT, FILE, FORMAT, VARS, duration, json_text, pairs
 from meshkit_chaos.errors import UsageError
@@ -73,11 +73,12 @@ def calibrate_command(
         click.echo(redact(json_text(msgspec.to_builtins(result))))
     else:
         logger.info("")
-        click.echo(redact(calibration_text(result, recover=f"meshkit-chaos recover {folder}")), nl=False)
+        click.echo(redact(format_calibration(result, recover=f"meshkit-chaos recover {folder}")), nl=False)
     return result.exit_code
 
 
 def _hold(text: str | None) -> Duration | None:
+    """Parse ``--hold``, the length of the outage, if it was given. Raises UsageError unless it is above zero."""
     hold = None if text is None else duration(text, option="--hold")
     if hold is not None and hold <= Duration(0):
         raise UsageError(f"--hold is {text}; expected a duration above zero", hint="for example, --hold 10s")

@@ -1,4 +1,7 @@
-"""``comment``: tell the result of ``bisect`` or ``compare``. It is a command of its own so that no build sees its tokens."""
+"""The ``comment`` command, which posts the result of ``bisect`` or ``compare`` on a ticket or a pull request.
+
+It is a separate command so that the builds under test never see its access tokens.
+"""
 
 from __future__ import annotations
 
@@ -9,23 +12,23 @@ from pathlib import Path
 
 import click
 
+from meshkit_chaos.bisect.comparison_report import format_comparison_markdown
+from meshkit_chaos.bisect.pull_request_comment import PullRequestClient
+from meshkit_chaos.bisect.result_files import BisectResult, CompareResult, parse_result_file
+from meshkit_chaos.bisect.ticket_comment import comment_on_ticket, find_failure_reports
 from meshkit_chaos.cli.histories import HISTORY
 from meshkit_chaos.cli.notify_channels import ROUTES_OPTION
 from meshkit_chaos.cli.options import FORMAT, json_text
 from meshkit_chaos.clock import SystemClock
-from meshkit_chaos.culprit.comparison_text import compare_markdown
-from meshkit_chaos.culprit.pull_request_comment import PullRequests
-from meshkit_chaos.culprit.results import BisectResult, CompareResult, read_result
-from meshkit_chaos.culprit.ticket_comment import comment_on_ticket, reports_of
-from meshkit_chaos.deliver.channels.reach import ServerReach
-from meshkit_chaos.deliver.exchange import open_exchange
-from meshkit_chaos.deliver.routes_file import open_channel, read_routes
-from meshkit_chaos.deliver.tracking import Tickets, TrackerStopped
 from meshkit_chaos.errors import CannotRun, UsageError
 from meshkit_chaos.history.opening import open_history
 from meshkit_chaos.input_files import read_document
 from meshkit_chaos.logs import add_redactor, logger
-from meshkit_chaos.measure.access import SourceSecrets
+from meshkit_chaos.measure.server_access import SourceSecrets
+from meshkit_chaos.notify.channels.reach import ServerReach
+from meshkit_chaos.notify.http_client import open_http_client
+from meshkit_chaos.notify.routes_file import open_channel, read_routes
+from meshkit_chaos.notify.ticket_sender import TicketSender, TrackerError
 from meshkit_chaos.scenario.metric_sources import SecretRef
 
 
@@ -52,7 +55,7 @@ def comment_command(file: Path, routes: Path, history: str, link: str, head: str
 
     Exits with code 2 if the comment could not be posted.
     """
-    result = read_result(read_document(file), path=str(file))
+    result = parse_result_file(read_document(file), path=str(file))
     if isinstance(result, BisectResult):
         posted = list(_to_tickets(result, routes=routes, history=history, link=link))
         reason = f"{result.scenario} has no open ticket"
@@ -72,30 +75,38 @@ def comment_command(file: Path, routes: Path, history: str, link: str, head: str
 
 
 def _to_tickets(result: BisectResult, *, routes: Path, history: str, link: str) -> Iterator[tuple[str, str]]:
-    from meshkit_chaos.deliver.outbox import deliveries  # noqa: PLC0415  # SQLAlchemy is for those who need it
+    """Post a bisect result on the matching ticket in each issue tracker, and yield each action taken and its URL.
+
+    Raises CannotRun if a tracker fails.
+    """
+    from meshkit_chaos.notify.outbox import load_deliveries  # noqa: PLC0415  # SQLAlchemy is slow to import
 
     ways = read_routes(routes)
     with open_history(history) as opened, opened.database.reading() as connection:
-        sent = deliveries(connection)
+        sent = load_deliveries(connection)
     for channel in (one.id for one in ways.routing.channels if one.keeps_tickets):
-        for report in reports_of(result, sent, channel=channel):
+        for report in find_failure_reports(result, sent, channel=channel):
             with closing(open_channel(ways, channel)) as sender:
-                assert isinstance(sender, Tickets)
+                assert isinstance(sender, TicketSender)
                 try:
                     yield from comment_on_ticket(sender.tracker, report, result, link=link)
-                except TrackerStopped as stopped:
+                except TrackerError as stopped:
                     raise CannotRun(f"could not post to {channel}: {stopped}", hint="it is safe to retry") from stopped
 
 
 def _to_pull_request(result: CompareResult, *, head: str, author: str) -> Iterator[tuple[str, str]]:
+    """Post a comparison on the GitHub pull request with the head commit ``head``, and yield each action and its URL.
+
+    Raises CannotRun if GITHUB_API_URL or GITHUB_REPOSITORY is not set.
+    """
     api, repository = os.environ.get("GITHUB_API_URL"), os.environ.get("GITHUB_REPOSITORY")
     if not api or not repository:
         hint = "set them as a GitHub workflow does, for example to https://api.github.com and OWNER/NAME"
         raise CannotRun("GITHUB_API_URL or GITHUB_REPOSITORY is missing or invalid", hint=hint)
     secrets = SourceSecrets(folder=Path())
-    add_redactor(secrets.redacted)
-    token = secrets.read(SecretRef(env="GITHUB_TOKEN"), what="the token for the pull request")
+    add_redactor(secrets.redact)
+    token = secrets.read(SecretRef(env="GITHUB_TOKEN"), purpose="the token for the pull request")
     headers = {"Authorization": f"Bearer {token}", "Accept": "application/vnd.github+json"}
-    exchange = open_exchange(ServerReach(), secrets=secrets, folder=Path(), clock=SystemClock(), headers=headers)
-    pulls = PullRequests(exchange=exchange, repository=f"{api.rstrip('/')}/repos/{repository}", author=author)
-    return pulls.comment(compare_markdown(result), head=head)
+    exchange = open_http_client(ServerReach(), secrets=secrets, folder=Path(), clock=SystemClock(), headers=headers)
+    pulls = PullRequestClient(exchange=exchange, repository=f"{api.rstrip('/')}/repos/{repository}", author=author)
+    return pulls.post_comment(format_comparison_markdown(result), head=head)

@@ -1,4 +1,4 @@
-"""``compare``: build two commits, run them in turns on this machine, and say how they differ."""
+"""The ``compare`` command, which builds two commits, runs scenarios on each in turn, and reports the differences."""
 
 from __future__ import annotations
 
@@ -7,6 +7,10 @@ from typing import Final
 
 import click
 
+from meshkit_chaos.bisect.build_comparison import MAX_PAIRS
+from meshkit_chaos.bisect.commit_runs import CommitOptions
+from meshkit_chaos.bisect.compare_run import CompareOptions, run_comparison
+from meshkit_chaos.bisect.comparison_report import format_comparison_text
 from meshkit_chaos.cli.options import (
     ALLOW,
     ENVIRONMENT_FILE,
@@ -21,13 +25,9 @@ from meshkit_chaos.cli.options import (
     pairs,
     window,
 )
-from meshkit_chaos.culprit.commit_runs import CommitOptions
-from meshkit_chaos.culprit.compare_run import CompareOptions, run_comparison
-from meshkit_chaos.culprit.comparing import MOST_PAIRS
-from meshkit_chaos.culprit.comparison_text import compare_text
 from meshkit_chaos.execution.invocation import chosen_seed
 from meshkit_chaos.input_files import MODULES
-from meshkit_chaos.slo.codec import builtins
+from meshkit_chaos.json_codec import to_plain_data
 
 _EXIT_CODES: Final = {"pass": 0, "fail": 1, "inconclusive": 2}
 
@@ -47,7 +47,7 @@ _EXIT_CODES: Final = {"pass": 0, "fail": 1, "inconclusive": 2}
 )
 @click.option(
     "--runs",
-    type=click.IntRange(1, MOST_PAIRS),
+    type=click.IntRange(1, MAX_PAIRS),
     help="The number of runs for each build.  [default: 12, or a few more if there are many objectives]",
 )
 @click.option("--for", "lasting", metavar="DURATION", help="Start no new pair of runs after this much time.")
@@ -114,5 +114,5 @@ def compare_command(
         spread=window(spread, option="--spread"),
     )
     result = run_comparison(options, turns, files_from=documents_of or head, selection=selection, tags=tags, changed=changed)
-    click.echo(json_text(builtins(result)) if form == "json" else f"\n{compare_text(result)}")
+    click.echo(json_text(to_plain_data(result)) if form == "json" else f"\n{format_comparison_text(result)}")
     return _EXIT_CODES[result.verdict]

@@ -1,4 +1,4 @@
-"""``dashboard``: all runs as pages, from a server or as files."""
+"""The ``dashboard`` commands, which serve or export the dashboard and write files for Prometheus and Grafana."""
 
 from __future__ import annotations
 
@@ -17,8 +17,8 @@ from meshkit_chaos.cli.options import FORMAT, json_text
 from meshkit_chaos.dashboard.open_sources import sources
 from meshkit_chaos.errors import UsageError
 from meshkit_chaos.history.opening import open_history, open_project
-from meshkit_chaos.judge.phrases import counted
 from meshkit_chaos.logs import logger
+from meshkit_chaos.text_formatting import format_count
 
 _POLICY = click.option(
     "--policy",
@@ -82,25 +82,26 @@ def dashboard_command() -> None:
 @FORMAT
 def export_command(folder: Path, history: str, artifacts: str | None, drawn: int, files: bool, form: str, **shown: Any) -> int:
     """Export the dashboard as static files into DIR, which must be new, empty or an earlier export."""
-    from meshkit_chaos.dashboard.export import evidence_files, export  # noqa: PLC0415  # templates are for those who need them
-    from meshkit_chaos.dashboard.monitoring.feeds import Feeds  # noqa: PLC0415  # as above
-    from meshkit_chaos.dashboard.shared.downloads import download  # noqa: PLC0415  # as above
-    from meshkit_chaos.dashboard.site import Site  # noqa: PLC0415  # as above
+    from meshkit_chaos.dashboard.monitoring.status_feeds import StatusFeeds  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.dashboard.shared.downloads import load_download  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.dashboard.site import Site  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.dashboard.static_export import collect_evidence_files, export_site  # noqa: PLC0415  # start-up time
 
     def progress(count: int) -> None:
+        """Log the number of pages written, at regular intervals."""
         if count % _MANY == 0:
             logger.info(f"{count} pages written")
 
     with open_project(history, artifacts=artifacts, name=shown["project"]) as opened:
         made_of = sources(opened, files=files, **shown)
-        get = partial(download, opened.database, opened.store)
-        beside = evidence_files(made_of.reader, get, drawn=drawn) if files else ()
-        more: Iterable[tuple[str, str | bytes]] = chain(Feeds(made_of).badges(), beside)
-        pages = export(Site(made_of), folder, progress=progress, drawn=drawn, more=more)
+        get = partial(load_download, opened.database, opened.store)
+        beside = collect_evidence_files(made_of.reader, get, max_runs=drawn) if files else ()
+        more: Iterable[tuple[str, str | bytes]] = chain(StatusFeeds(made_of).render_all_badges(), beside)
+        pages = export_site(Site(made_of), folder, progress=progress, max_charts=drawn, extra_files=more)
     if form == "json":
         click.echo(json_text({"folder": str(folder), "pages": pages}))
     else:
-        click.echo(f"{counted(pages, 'page')} written; open {folder / 'index.html'}")
+        click.echo(f"{format_count(pages, 'page')} written; open {folder / 'index.html'}")
     return 0
 
 
@@ -148,7 +149,7 @@ def serve_command(host: str, port: int, **options: Any) -> int:
 
     It also serves /metrics for Prometheus, /badge/…, /api/v1/… (described by /api/openapi.json), /evidence/… and /healthz.
     """
-    from meshkit_chaos.dashboard.server.serving import serve  # noqa: PLC0415  # what serves is for those who need it
+    from meshkit_chaos.dashboard.server.serving import serve  # noqa: PLC0415  # start-up time
 
     serve(host=host, port=port, **options)
     return 0
@@ -168,10 +169,10 @@ def metrics_command(file: Path, history: str, artifacts: str | None, **shown: An
 
     Use this with the node exporter's textfile collector if you do not run the dashboard server.
     """
-    from meshkit_chaos.dashboard.monitoring.feeds import Feeds  # noqa: PLC0415  # templates are for those who need them
+    from meshkit_chaos.dashboard.monitoring.status_feeds import StatusFeeds  # noqa: PLC0415  # start-up time
 
     with open_history(history, artifacts=artifacts) as opened:
-        text = Feeds(sources(opened, **shown, compare="", project="mesh")).metrics()
+        text = StatusFeeds(sources(opened, **shown, compare="", project="mesh")).metrics()
     if str(file) == "-":
         click.echo(text, nl=False)
     else:
@@ -184,7 +185,7 @@ def metrics_command(file: Path, history: str, artifacts: str | None, **shown: An
 @FORMAT
 def grafana_command(folder: Path, form: str) -> int:
     """Write a Grafana dashboard and Prometheus alert rules for this tool's metrics into DIR."""
-    from meshkit_chaos.dashboard.monitoring.grafana import files  # noqa: PLC0415  # only here
+    from meshkit_chaos.dashboard.monitoring.grafana import render_grafana_files  # noqa: PLC0415  # start-up time
 
     try:
         folder.mkdir(parents=True, exist_ok=True)
@@ -192,15 +193,15 @@ def grafana_command(folder: Path, form: str) -> int:
         raise UsageError(
             f"{folder} cannot be created: {error.strerror}", hint="choose a directory that you can write to"
         ) from error
-    for name, text in files().items():
+    for name, text in render_grafana_files().items():
         write_whole(folder / name, text)
-    written = [str(folder / name) for name in files()]
+    written = [str(folder / name) for name in render_grafana_files()]
     click.echo(json_text(written) if form == "json" else "\n".join(written))
     return 0
 
 
 def write_whole(file: Path, text: str) -> None:
-    """Who reads the file meanwhile sees the old one or the new one, never half of it."""
+    """Replace the file atomically, so that readers never see partial content. Raises UsageError on failure."""
     temporary = file.with_name(f".{file.name}.new")
     try:
         temporary.write_text(text, encoding="utf-8")

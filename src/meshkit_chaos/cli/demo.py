@@ -1,4 +1,4 @@
-"""``demo``: the shipped scenarios on a real etcd cluster, and whether they came out as they should."""
+"""The ``demo`` command, which runs the bundled scenarios on an etcd cluster and checks for the expected verdicts."""
 
 from __future__ import annotations
 
@@ -18,19 +18,19 @@ import msgspec
 from meshkit_chaos.campaign.results import Results
 from meshkit_chaos.cli.options import FORMAT, json_text
 from meshkit_chaos.cli.outcome import show
-from meshkit_chaos.environments.kinds.process.resolving import lab_folder
+from meshkit_chaos.durable_files import make_folders
+from meshkit_chaos.environments.kinds.process.member_specs import lab_folder
 from meshkit_chaos.errors import UsageError
 from meshkit_chaos.execution.invocation import carry_out, fresh_folder, new_campaign
 from meshkit_chaos.execution.progress import RunTeller, live_progress
 from meshkit_chaos.execution.reports import report_results
 from meshkit_chaos.execution.targets import MACHINE, DeployedPlace, RunTarget, SimulatedPlace
 from meshkit_chaos.input_files import SCENARIOS, load_both
-from meshkit_chaos.journal.durable import make_folders
+from meshkit_chaos.json_codec import decode
 from meshkit_chaos.logs import logger
-from meshkit_chaos.run.signals import minded
+from meshkit_chaos.run.signals import latch_signals
 from meshkit_chaos.scenario.environment import EnvironmentDescription, SimulatedMesh
-from meshkit_chaos.scenario.kinds.table import is_virtual
-from meshkit_chaos.slo.codec import decode
+from meshkit_chaos.scenario.kinds.registry import is_virtual
 
 UNEXPECTED: Final = 1
 
@@ -72,8 +72,8 @@ def demo_command(
         return _history(fresh_folder(out), nights=nights or 90, today=today, form=form)
     if nights is not None or today is not None:
         raise UsageError("--nights and --today need --history", hint="add --history, or remove these options")
-    os.environ.setdefault(MACHINE, "ignored")  # on a busy machine there would be nothing to see but that it is busy
-    with minded() as signals:
+    os.environ.setdefault(MACHINE, "ignored")  # otherwise a busy machine makes every run inconclusive
+    with latch_signals() as signals:
         with live_progress() as progress:
             target = fresh_folder(out)
             with importlib.resources.as_file(importlib.resources.files("meshkit_chaos") / "demo") as shipped:
@@ -83,13 +83,14 @@ def demo_command(
             with closing(_place(described, progress, simulated=simulated)) as place:
                 campaign = new_campaign(place, None, scenarios, out=target, seed=1, listener=progress)
                 subject = {"demo": "simulated cluster" if is_virtual(place.description) else "etcd 3.5.1"}
-                carry_out(replace(campaign, subject=subject, stopped=signals.stopped))
+                carry_out(replace(campaign, subject=subject, stopped=signals.stop_reason))
         reported = report_results(target)
         return _compare(reported.results, expected, show(reported, form=form))
 
 
 def _history(folder: Path, *, nights: int, today: datetime | None, form: str) -> int:
-    from meshkit_chaos.demo_history.simulation import make_history  # noqa: PLC0415  # only here
+    """Generate a history of simulated nightly runs in ``folder``, print the commands that display it, and return 0."""
+    from meshkit_chaos.demo_history.simulation import make_history  # noqa: PLC0415  # start-up time
 
     make_folders(folder)
     day = None if today is None else int(today.replace(tzinfo=UTC).timestamp()) * 10**9
@@ -110,7 +111,10 @@ def _history(folder: Path, *, nights: int, today: datetime | None, form: str) ->
 
 
 def _copy_documents(shipped: Path, target: Path) -> Path:
-    """Put the shipped documents beside the results: to read, to change, and to run again."""
+    """Copy the bundled scenario and environment files to ``target``, and return the path of the scenario file.
+
+    The copies lie next to the results, so that the user can read, edit and rerun them.
+    """
     make_folders(target)
     for name in ("etcd-lab.yaml", SCENARIOS):
         (target / name).write_bytes((shipped / name).read_bytes())
@@ -118,6 +122,7 @@ def _copy_documents(shipped: Path, target: Path) -> Path:
 
 
 def _place(described: EnvironmentDescription, teller: RunTeller, *, simulated: bool) -> RunTarget:
+    """Return the run target for the demo: a real etcd cluster, or a simulated one if requested or if etcd is missing."""
     if simulated or lab_folder() is None:
         why = (
             "as requested"
@@ -130,14 +135,17 @@ def _place(described: EnvironmentDescription, teller: RunTeller, *, simulated: b
 
 
 def as_simulated(described: EnvironmentDescription) -> EnvironmentDescription:
-    """The same environment on the simulated mesh, under a class of its own: its times are comparable to no real ones."""
+    """Return a simulated copy of the environment, with its own class because its timings are not comparable to real ones."""
     return msgspec.structs.replace(
         described, kind="simulated", class_name=f"{described.class_name}-simulated", simulated=SimulatedMesh()
     )
 
 
 def _compare(results: Results, expected: dict[str, str], code: int) -> int:
-    """0 when every verdict is the expected one and the environment is clean; dirty and our own errors keep their codes."""
+    """Return the demo's exit code: 0 if every scenario has the expected verdict, and 1 otherwise.
+
+    If the environment was left dirty, return ``run_exit_code`` instead.
+    """
     got = {scenario.scenario: scenario.verdict for scenario in results.verdict.scenarios}
     if results.verdict.environment == "dirty":
         return code

@@ -1,4 +1,4 @@
-"""``doctor``: what this machine can run, what it cannot, and what to do about it."""
+"""The ``doctor`` command, which reports what this machine supports and how to fix what is missing."""
 
 from __future__ import annotations
 

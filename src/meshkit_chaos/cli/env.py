@@ -1,4 +1,4 @@
-"""``env up | down | status``: an environment that outlives a run."""
+"""The ``env up``, ``env down`` and ``env status`` commands, which manage persistent environments."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ import click
 from meshkit_chaos.cli.env_rbac import rbac_command
 from meshkit_chaos.cli.groups import CommandGroup
 from meshkit_chaos.cli.options import ALLOW, BUILT, FORMAT, VARS, json_text, pairs
-from meshkit_chaos.environments.registry import registered
+from meshkit_chaos.environments.registry import list_environment_ids
 from meshkit_chaos.environments.state import EnvironmentState
 from meshkit_chaos.errors import UsageError
 from meshkit_chaos.execution.environment_status import address_lines, status_of
@@ -21,7 +21,7 @@ from meshkit_chaos.execution.persistent_environments import (
 from meshkit_chaos.execution.persistent_target import attach
 from meshkit_chaos.input_files import load_environment_alone
 from meshkit_chaos.logs import logger
-from meshkit_chaos.scenario.kinds.table import is_deployed
+from meshkit_chaos.scenario.kinds.registry import is_deployed
 from meshkit_chaos.slo import Duration
 
 
@@ -62,7 +62,10 @@ def up_command(file: Path, name: str | None, given: tuple[str, ...], built: Path
 
 
 def _show_attached(state: EnvironmentState, form: str) -> int:
-    """Look once, so that an observation that cannot be made is seen now and not in the first run."""
+    """Print the state of each member of a newly attached environment, and return 0.
+
+    Observing the members now reveals a broken check before the first run.
+    """
     seen = status_of(state.id).members
     if form == "json":
         click.echo(json_text({"id": state.id, "members": seen}))
@@ -96,11 +99,12 @@ def status_command(environment_id: str | None, form: str) -> int:
     Exits with code 3 if an environment is dirty or has a crashed run that was not rolled back, and with code 2 if the state of
     a member is unknown.
     """
-    if environment_id is not None and environment_id not in registered():
+    if environment_id is not None and environment_id not in list_environment_ids():
         raise UsageError(
-            f"environment {environment_id!r} not found", hint=f"running environments: {', '.join(registered()) or 'none'}"
+            f"environment {environment_id!r} not found",
+            hint=f"running environments: {', '.join(list_environment_ids()) or 'none'}",
         )
-    told = [status_of(name) for name in ((environment_id,) if environment_id else registered())]
+    told = [status_of(name) for name in ((environment_id,) if environment_id else list_environment_ids())]
     if form == "json":
         click.echo(json_text([status.data() for status in told]))
     else:

@@ -1,4 +1,4 @@
-"""``env rbac``: what an administrator applies so that scenarios may run in a cluster."""
+"""The ``env rbac`` command, which prints the Kubernetes permissions that the scenarios need."""
 
 from __future__ import annotations
 
@@ -9,8 +9,8 @@ import yaml
 
 from meshkit_chaos.campaign.selection import select
 from meshkit_chaos.cli.options import ENVIRONMENT, FILE, FORMAT, TAGS, VARS, json_text, pairs
-from meshkit_chaos.environments.kinds.driver import driver_of
-from meshkit_chaos.environments.resolving import with_variables
+from meshkit_chaos.environments.kinds.driver import load_driver
+from meshkit_chaos.environments.template_values import with_variables
 from meshkit_chaos.errors import UsageError
 from meshkit_chaos.execution.plan_inputs import load_for_plan
 
@@ -49,7 +49,7 @@ def rbac_command(
     if not chosen:
         raise UsageError("no scenario was selected", hint="`meshkit-chaos plan` lists the scenarios")
     described = with_variables(described, pairs(given, option="--var"))
-    documents = driver_of(described).permissions(described, chosen, account=account)
+    documents = load_driver(described).build_permission_manifests(described, chosen, account=account)
     if form == "json":
         click.echo(json_text({"apiVersion": "v1", "kind": "List", "items": documents}))
     else:

@@ -1,4 +1,4 @@
-"""``gate check | override | backtest | self-test | log``: whether a release may go out."""
+"""The ``gate`` command group, with ``check``, ``backtest``, ``self-test`` and ``log``, which decides on releases."""
 
 from __future__ import annotations
 
@@ -20,12 +20,12 @@ from meshkit_chaos.gate.files import forms, read_policy
 from meshkit_chaos.gate.release_check import Gate, check_release, file_sha256
 from meshkit_chaos.history.opening import open_history
 from meshkit_chaos.input_files import POLICY
+from meshkit_chaos.json_codec import to_plain_data
 from meshkit_chaos.logs import logger
-from meshkit_chaos.slo.codec import builtins
 
 if TYPE_CHECKING:
     from meshkit_chaos.gate.decision import Decision
-    from meshkit_chaos.gate.subject import Subject
+    from meshkit_chaos.gate.release_candidate import Subject
 
 UNDECIDED = 2
 POLICY_OPTION = click.option(
@@ -104,15 +104,15 @@ def check_command(
     decision = check_release(gate, rules, subject_of(stated, digests), history=history, artifacts=artifacts)
     _print(decision, form)
     if form != "text":
-        from meshkit_chaos.report.gate_words import headline  # noqa: PLC0415  # start-up time
+        from meshkit_chaos.report.gate_wording import format_headline  # noqa: PLC0415  # start-up time
 
-        logger.info(headline(decision))
+        logger.info(format_headline(decision))
     return decision.exit_code
 
 
 def subject_of(stated: tuple[str, ...], digests: tuple[str, ...]) -> Subject:
     """Return the build that the options --subject and --digest describe. Raises UsageError."""
-    from meshkit_chaos.gate.subject import Subject  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.gate.release_candidate import Subject  # noqa: PLC0415  # start-up time
 
     members: dict[str, str] = {}
     files: list[str] = []
@@ -127,26 +127,28 @@ def subject_of(stated: tuple[str, ...], digests: tuple[str, ...]) -> Subject:
 
 
 def _print(decision: Decision, form: str) -> None:
+    """Print a gate decision as JSON, Markdown, JUnit XML or text."""
     match form:
         case "json":
-            from meshkit_chaos.report.gate_json import decision_json  # noqa: PLC0415  # only the one asked for
+            from meshkit_chaos.report.gate_json import decision_json  # noqa: PLC0415  # start-up time
 
             click.echo(decision_json(decision), nl=False)
         case "markdown":
-            from meshkit_chaos.report.gate_markdown import decision_markdown  # noqa: PLC0415  # only the one asked for
+            from meshkit_chaos.report.gate_markdown import decision_markdown  # noqa: PLC0415  # start-up time
 
             click.echo(decision_markdown(decision), nl=False)
         case "junit":
-            from meshkit_chaos.report.gate_junit import decision_junit  # noqa: PLC0415  # only the one asked for
+            from meshkit_chaos.report.gate_junit import decision_junit  # noqa: PLC0415  # start-up time
 
             click.echo(decision_junit(decision), nl=False)
         case _:
-            from meshkit_chaos.report.gate_text import decision_text  # noqa: PLC0415  # only the one asked for
+            from meshkit_chaos.report.gate_text import decision_text  # noqa: PLC0415  # start-up time
 
             click.echo(decision_text(decision, colour=sys.stdout.isatty() and not _no_colour()), nl=False)
 
 
 def _no_colour() -> bool:
+    """Return whether the NO_COLOR environment variable is set."""
     return bool(os.environ.get("NO_COLOR"))
 
 
@@ -166,15 +168,15 @@ def backtest_command(policy: Path, history: str, last: str | None, form: str) ->
 
     Exits with code 0, or with code 2 if the history has nothing to replay.
     """
-    from meshkit_chaos.gate.backtest import backtest  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.report.escape import one_line  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.gate.backtest import run_backtest  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.report.text_escaping import one_line  # noqa: PLC0415  # start-up time
 
     rules = read_policy(policy, None)
     since = SystemClock().wall_ns() - duration(last, option="--last").ns if last else None
     with open_history(history) as reader:
-        found = backtest(reader, rules, since=since, before=None, forms=forms(reader, rules, None))
+        found = run_backtest(reader, rules, since=since, before=None, sources=forms(reader, rules, None))
     if form == "json":
-        blocked = [builtins(one) for one in found.blocked]
+        blocked = [to_plain_data(one) for one in found.blocked]
         click.echo(json_text({"sentence": found.sentence, "replayed": len(found.replayed), "blocked": blocked}))
     else:
         click.echo(found.sentence)
@@ -194,12 +196,12 @@ def self_test_command(policy: Path, form: str) -> int:
     Exits with code 0 if every bad result closed the gate, 1 if the gate stayed open for one, and 2 if the policy can never open
     the gate.
     """
-    from meshkit_chaos.gate.planting import self_test  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.report.escape import one_line  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.gate.policy_selftest import run_self_test  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.report.text_escaping import one_line  # noqa: PLC0415  # start-up time
 
-    test = self_test(read_policy(policy, None), now=SystemClock().wall_ns())
+    test = run_self_test(read_policy(policy, None), now=SystemClock().wall_ns())
     if form == "json":
-        click.echo(json_text(builtins(test)))
+        click.echo(json_text(to_plain_data(test)))
     else:
         for one in test.planted:
             about = f" ({one.scenario})" if one.scenario else ""
@@ -227,19 +229,19 @@ def log_command(log: Path | None, verifying: bool, head: str, form: str) -> int:
 
     With --verify, the command exits with code 1 if any entry up to the head was altered.
     """
-    from meshkit_chaos.gate.log import GateLog, verify  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.report.escape import one_line  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.report.gate_words import logged  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.gate.audit_log import GateLog, verify_log  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.report.gate_wording import format_log_entry  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.report.text_escaping import one_line  # noqa: PLC0415  # start-up time
 
     if log is None:
         raise UsageError("no gate log was specified", hint="pass its path with --log")
-    chain = verify(GateLog(log).read(), head=head)
+    chain = verify_log(GateLog(log).read(), head=head)
     problems = chain.problems if verifying or head else ()
     if form == "json":
-        click.echo(json_text({"head": chain.head, "problems": list(problems), "entries": builtins(chain.entries)}))
+        click.echo(json_text({"head": chain.head, "problems": list(problems), "entries": to_plain_data(chain.entries)}))
     else:
         for entry in chain.entries:
-            click.echo(f"{entry.seq:>5}  {iso(entry.at)}  {one_line(logged(entry))}")
+            click.echo(f"{entry.seq:>5}  {iso(entry.at)}  {one_line(format_log_entry(entry))}")
         click.echo(f"head {chain.head}")
     for problem in problems:
         logger.error(f"error: {log}: {problem}")

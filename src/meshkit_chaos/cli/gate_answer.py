@@ -1,4 +1,4 @@
-"""What options say of a gate, and its decision by all of it: ``gate check`` and the dashboard ask here, so they agree."""
+"""The release gate options that the ``gate`` and ``dashboard`` commands share."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""``gate override``: a well-formed exception, appended to the file of overrides."""
+"""The ``gate override`` and ``gate revoke`` commands, which append entries to the overrides file."""
 
 from __future__ import annotations
 
@@ -14,8 +14,8 @@ from meshkit_chaos.clock import SystemClock, iso
 from meshkit_chaos.errors import UsageError
 from meshkit_chaos.gate.overrides_file import append, log_override, read_overrides_file, require_second_approver, revoke
 from meshkit_chaos.input_files import OVERRIDES
+from meshkit_chaos.json_codec import encode
 from meshkit_chaos.logs import logger
-from meshkit_chaos.slo.codec import encode
 
 
 @click.command(
@@ -144,7 +144,10 @@ def override_command(
 
 
 def _default_id(scenario: str, now: int, content: object) -> str:
-    """Two commands that are pasted together run in the same second, so the id also depends on their content."""
+    """Return an override id made of the scenario, the time and a hash of ``content``.
+
+    The hash is needed because two commands that are pasted together run in the same second.
+    """
     instant = iso(now)[:19].replace(":", "").replace("T", "-")
     return f"{scenario[:34].rstrip('-')}-{instant}-{hashlib.sha256(encode(content)).hexdigest()[:4]}".lower()
 
@@ -180,6 +183,7 @@ def revoke_command(name: str, reason: str, by: str, overrides: Path) -> int:
 
 
 def _print_statement(file: Path, name: str | None, scenario: str, objective: str) -> int:
+    """Print the text that an approver must sign for an override, and return 0. Raises UsageError if it is not found."""
     found = next(
         (
             one

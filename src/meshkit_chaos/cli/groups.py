@@ -1,8 +1,4 @@
-"""A group of commands as a newcomer reads it: whole summaries in its help, and the nearest name for a misspelt one.
-
-Takes the commands that a group lists; gives their first sentences uncut, where click would cut them to a line. Refuses an
-unknown command as click does, with the name that was probably meant.
-"""
+"""A click group that shows complete summaries in its help and suggests corrections for misspelt commands."""
 
 from __future__ import annotations
 
@@ -12,18 +8,20 @@ import click
 
 from meshkit_chaos.cli.verbosity import add_verbosity_options
 
-_WHOLE: Final = 1000  # letters; click cuts a summary at 45 unless told otherwise
+_WHOLE: Final = 1000  # characters; click's default is 45
 
 
 class CommandGroup(click.Group):
-    """Lists its commands with whole summaries, and knows what was meant."""
+    """A command group that lists untruncated summaries, and suggests the closest name for an unknown command."""
 
     def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
+        """Write the help's list of commands, without truncating their summaries."""
         commands = ((name, self.get_command(ctx, name)) for name in self.list_commands(ctx))
         with formatter.section("Commands"):
             formatter.write_dl([(name, one.get_short_help_str(_WHOLE)) for name, one in commands if one is not None])
 
     def resolve_command(self, ctx: click.Context, args: list[str]) -> tuple[str | None, click.Command | None, list[str]]:
+        """Resolve a subcommand and add the verbosity options to it. For an unknown name, fail with a suggestion."""
         if args and not ctx.resilient_parsing and not args[0].startswith("-") and self.get_command(ctx, args[0]) is None:
             from difflib import get_close_matches  # noqa: PLC0415  # start-up time
 

@@ -1,4 +1,4 @@
-"""The options that say where history is, and opening it: for every command that reads or writes one."""
+"""The ``--history`` and ``--artifacts`` options, for every command that reads or writes a history."""
 
 from __future__ import annotations
 
@@ -30,5 +30,5 @@ _Command = TypeVar("_Command", bound=Callable[..., object])
 
 
 def placed(command: _Command) -> _Command:
-    """Give a command ``--history`` and ``--artifacts``."""
+    """Add the ``--history`` and ``--artifacts`` options to a command."""
     return HISTORY(ARTIFACTS(command))

@@ -1,4 +1,4 @@
-"""``history``: what earlier runs said. Here the group, taking results in, and looking at them."""
+"""The ``history`` command group, and its commands that import and display past results."""
 
 from __future__ import annotations
 
@@ -15,17 +15,24 @@ from meshkit_chaos.errors import ChaosError, UsageError
 from meshkit_chaos.execution.reports import derived_documents
 from meshkit_chaos.gate.files import decision_in
 from meshkit_chaos.gate.stored_decisions import store_decision
-from meshkit_chaos.history.clusters import build_of, cluster_of, deciding_result
-from meshkit_chaos.history.comparing import compare
-from meshkit_chaos.history.evidence import LOG
-from meshkit_chaos.history.index import History
-from meshkit_chaos.history.model import Ask, PastInvocation, PastScenario
+from meshkit_chaos.history.cluster_results import build_labels, cluster_of, deciding_result
+from meshkit_chaos.history.data_model import PastInvocation, PastScenario, ResultQuery
+from meshkit_chaos.history.evidence_files import INVOCATION_LOG
 from meshkit_chaos.history.opening import open_history
-from meshkit_chaos.history.renaming import present_names, renamed, results_renamed
-from meshkit_chaos.judge.phrases import counted
+from meshkit_chaos.history.repository import History
+from meshkit_chaos.history.result_comparison import compare_results
+from meshkit_chaos.history.scenario_renames import apply_current_ids, current_ids, query_with_current_ids
+from meshkit_chaos.json_codec import to_plain_data
 from meshkit_chaos.logs import logger
-from meshkit_chaos.report.past import compared_lines, invocation_lines, mark_line, run_lines, trend_lines, whole_lines
-from meshkit_chaos.slo.codec import builtins
+from meshkit_chaos.report.history_text import (
+    comparison_lines,
+    invocation_detail_lines,
+    invocation_lines,
+    mark_line,
+    run_lines,
+    trend_lines,
+)
+from meshkit_chaos.text_formatting import format_count
 
 PROBLEMS: Final = 2
 _HOW: Final = {
@@ -38,7 +45,7 @@ _HOW: Final = {
 
 
 class _Group(CommandGroup):
-    """The commands of this module, and those that move and keep histories, which stand in modules of their own."""
+    """The ``history`` command group, which imports the subcommands of other modules on demand."""
 
     _more: Final = {
         **dict.fromkeys(("export", "push", "pull"), "history_travel"),
@@ -51,6 +58,7 @@ class _Group(CommandGroup):
         return [*super().list_commands(ctx), *self._more]
 
     def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:
+        """Return the named subcommand, importing its module if necessary, or None if there is no such subcommand."""
         if cmd_name not in self._more:
             return super().get_command(ctx, cmd_name)
         command = getattr(importlib.import_module(f"meshkit_chaos.cli.{self._more[cmd_name]}"), f"{cmd_name}_command")
@@ -80,7 +88,7 @@ def import_command(outs: tuple[Path, ...], history: str, artifacts: str | None, 
     with open_history(history, artifacts=artifacts, make=True) as opened:
         for out in outs:
             try:
-                if out.is_file() and not (out.parent / LOG).exists():
+                if out.is_file() and not (out.parent / INVOCATION_LOG).exists():
                     told.append({"out": str(out), "how": "decision", "name": store_decision(opened.store, decision_in(out))})
                     continue
                 added = opened.add(out, documents=derived_documents)
@@ -88,7 +96,7 @@ def import_command(outs: tuple[Path, ...], history: str, artifacts: str | None, 
                 logger.warning(f"{out}: rejected: {error.message}\nhint: {error.hint}")
                 told.append({"out": str(out), "how": "refused", "why": error.message})
                 continue
-            told.append({"out": str(out), "how": added.how, "invocation": added.invocation, "bundle": added.bundle})
+            told.append({"out": str(out), "how": added.status, "invocation": added.invocation, "bundle": added.bundle})
     taken = [one for one in told if one["how"] != "refused"]
     if form == "json":
         click.echo(json_text(told))
@@ -121,12 +129,12 @@ def list_command(history: str, artifacts: str | None, subject: tuple[str, ...], 
         found = [one for one in opened.invocations() if wanted <= one.subject.items()]
         simulated = opened.simulated([one.invocation for one in found[:limit]])
     if form == "json":
-        click.echo(json_text([{**builtins(one), "simulated": one.invocation in simulated} for one in found[:limit]]))
+        click.echo(json_text([{**to_plain_data(one), "simulated": one.invocation in simulated} for one in found[:limit]]))
         return 0
     for line in invocation_lines(found[:limit], simulated=simulated) if found else ():
         click.echo(line)
     if len(found) > limit:
-        logger.info(f"{counted(len(found) - limit, 'older invocation')} not shown; --limit shows more")
+        logger.info(f"{format_count(len(found) - limit, 'older invocation')} not shown; --limit shows more")
     elif not found:
         logger.info("no invocations found")
     return 0
@@ -143,17 +151,20 @@ def show_command(name: str, history: str, artifacts: str | None, form: str) -> i
         marks = opened.marks(name)
     runs = [run for one in scenarios for run in one.runs if run.run == name]
     if form == "json":
-        whole = {"invocation": builtins(invocation), "scenarios": builtins(scenarios)}
-        click.echo(json_text({**builtins(runs[0]), "marks": marks} if runs else whole))
+        whole = {"invocation": to_plain_data(invocation), "scenarios": to_plain_data(scenarios)}
+        click.echo(json_text({**to_plain_data(runs[0]), "marks": marks} if runs else whole))
         return 0
-    lines = [line for run in runs for line in run_lines(run)] or whole_lines(invocation, scenarios)
+    lines = [line for run in runs for line in run_lines(run)] or invocation_detail_lines(invocation, scenarios)
     lines += [mark_line(mark) for mark in marks]
     click.echo("\n".join(lines))
     return 0
 
 
 def _whole(opened: History, name: str) -> tuple[PastInvocation, tuple[PastScenario, ...]]:
-    """An invocation by its own ULID, by that of one of its runs, or the newest. Raises UsageError."""
+    """Return an invocation and its scenario results, given its id, the id of one of its runs, or ``latest``.
+
+    Raises UsageError if the history has no such invocation.
+    """
     if name == "latest":
         newest = opened.invocations()
         name = newest[0].invocation if newest else name
@@ -193,7 +204,9 @@ def trend_command(
     """Show how the recovery times of SCENARIO changed from run to run. Runs that were marked invalid are labelled."""
     wanted = pairs(subject, option="--subject")
     with open_history(history, artifacts=artifacts) as opened:
-        found = results_renamed(opened, Ask(scenarios=(scenario,), subject=wanted, newest=limit, invalidated=True))
+        found = query_with_current_ids(
+            opened, ResultQuery(scenarios=(scenario,), subject=wanted, newest=limit, invalidated=True)
+        )
         known = () if found else opened.known()
     if not found:
         there = ", ".join(one.scenario for one in known) or "none"
@@ -210,6 +223,7 @@ def trend_command(
 
 
 def _trend_data(found: tuple[PastScenario, ...], objective: str | None) -> list[dict[str, Any]]:
+    """Return one JSON row for each run and objective, oldest first. If ``objective`` is given, include only that one."""
     return [
         {
             "at": past.at,
@@ -220,7 +234,7 @@ def _trend_data(found: tuple[PastScenario, ...], objective: str | None) -> list[
             "simulated": run.simulated,
         }
         | ({} if run.moment is None else {"moment": run.moment, "spread": run.spread})
-        | builtins(one)
+        | to_plain_data(one)
         for past in reversed(found)
         for run in past.runs
         for one in run.objectives
@@ -240,21 +254,25 @@ def compare_command(before: str, after: str, history: str, artifacts: str | None
     For a subject label, the command uses the newest result of each scenario, or a failure of the same build in another cluster.
     """
     with open_history(history, artifacts=artifacts) as opened:
-        told = compare(_results(opened, before), _results(opened, after))
-    click.echo(json_text(builtins(told)) if form == "json" else "\n".join(compared_lines(told, names=(before, after))))
+        told = compare_results(_results(opened, before), _results(opened, after))
+    click.echo(json_text(to_plain_data(told)) if form == "json" else "\n".join(comparison_lines(told, names=(before, after))))
     return 0
 
 
 def _results(opened: History, name: str) -> tuple[PastScenario, ...]:
+    """Return the scenario results selected by an invocation id, a run id, ``latest`` or a subject label KEY=VALUE.
+
+    Raises UsageError if nothing matches.
+    """
     if "=" not in name:
-        import msgspec  # noqa: PLC0415  # only here
+        import msgspec  # noqa: PLC0415  # start-up time
 
         _, scenarios = _whole(opened, name)
-        scenarios = renamed(scenarios, present_names(opened.known()))
+        scenarios = apply_current_ids(scenarios, current_ids(opened.known()))
         of_run = [(one, run) for one in scenarios for run in one.runs if run.run == name]
         return tuple(msgspec.structs.replace(one, runs=(run,), objectives={}) for one, run in of_run) or scenarios
     subject = pairs([name], option="subject")
-    found = results_renamed(opened, Ask(subject=subject, newest=1))
+    found = query_with_current_ids(opened, ResultQuery(subject=subject, newest=1))
     if not found:
         raise UsageError(
             f"no result has the subject label {name}", hint="`meshkit-chaos history list` shows the subject of each invocation"
@@ -263,6 +281,10 @@ def _results(opened: History, name: str) -> tuple[PastScenario, ...]:
 
 
 def _of_all_clusters(opened: History, newest: PastScenario) -> PastScenario:
+    """Return the result that decides a scenario's verdict across all clusters that ran the same build as ``newest``."""
     if not cluster_of(newest):
         return newest
-    return deciding_result(results_renamed(opened, Ask(scenarios=(newest.scenario,), subject=build_of(newest)))) or newest
+    return (
+        deciding_result(query_with_current_ids(opened, ResultQuery(scenarios=(newest.scenario,), subject=build_labels(newest))))
+        or newest
+    )

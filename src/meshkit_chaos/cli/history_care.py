@@ -1,4 +1,4 @@
-"""``history prune | rebuild | verify | invalidate``: keeping a history small, believable, and honest about bad runs."""
+"""The ``history prune``, ``rebuild``, ``verify`` and ``invalidate`` commands, which maintain a history."""
 
 from __future__ import annotations
 
@@ -12,22 +12,22 @@ from meshkit_chaos.cli.history import PROBLEMS
 from meshkit_chaos.cli.options import FORMAT, duration, json_text
 from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.execution.reports import derived_documents
-from meshkit_chaos.history.checking import CheckReport, rebuild, verify
+from meshkit_chaos.history.integrity_check import CheckReport, rebuild_index, verify_history
 from meshkit_chaos.history.opening import open_history
-from meshkit_chaos.history.pruning import (
-    carry_out,
-    forget_deliveries,
-    forget_files,
-    old_decisions,
-    old_deliveries,
-    old_logs,
+from meshkit_chaos.history.retention_cleanup import (
+    find_expired_decisions,
+    find_expired_deliveries,
+    find_expired_logs,
     plan_prune,
+    prune_invocations,
+    remove_deliveries,
+    remove_files,
 )
-from meshkit_chaos.history.retention import ComparedReleases, Fate, RetentionRules
+from meshkit_chaos.history.retention_rules import BaselineRetention, RetentionDecision, RetentionRules
 from meshkit_chaos.input_files import POLICY
-from meshkit_chaos.judge.phrases import counted
 from meshkit_chaos.logs import logger
-from meshkit_chaos.report.past import columns, when
+from meshkit_chaos.report.history_text import align_columns, format_utc_minute
+from meshkit_chaos.text_formatting import format_count
 
 
 @click.command("verify", epilog="Example: meshkit-chaos history verify")
@@ -42,7 +42,7 @@ def verify_command(history: str, artifacts: str | None, form: str) -> int:
     Exits with code 2 if there is any problem.
     """
     with open_history(history, artifacts=artifacts) as opened:
-        return _tell(verify(opened), form)
+        return _tell(verify_history(opened), form)
 
 
 @click.command("rebuild", epilog="Example: meshkit-chaos history rebuild")
@@ -54,10 +54,11 @@ def rebuild_command(history: str, artifacts: str | None, form: str) -> int:
     Exits with code 2 if there is any problem.
     """
     with open_history(history, artifacts=artifacts, make=True, rebuilding=True) as opened:
-        return _tell(rebuild(opened, documents=derived_documents), form)
+        return _tell(rebuild_index(opened, documents=derived_documents), form)
 
 
 def _tell(checked: CheckReport, form: str) -> int:
+    """Print the result of verifying or rebuilding a history. Return exit code 2 if there are problems, and 0 otherwise."""
     if form == "json":
         problems = [{"name": name, "why": why} for name, why in checked.problems]
         counts = {"invocations": checked.invocations, "marks": checked.marks, "deliveries": checked.deliveries}
@@ -72,9 +73,11 @@ def _tell(checked: CheckReport, form: str) -> int:
             click.echo(
                 "The gate and the dashboard use the stored results. To update them, run `meshkit-chaos history rebuild`."
             )
-        wrong = counted(len(checked.problems), "problem") if checked.problems else "no problems"
-        records = f", {counted(checked.deliveries, 'delivery record')}" if checked.deliveries else ""
-        click.echo(f"{counted(checked.invocations, 'invocation')}, {counted(checked.marks, 'mark')}{records}: {wrong}")
+        wrong = format_count(len(checked.problems), "problem") if checked.problems else "no problems"
+        records = f", {format_count(checked.deliveries, 'delivery record')}" if checked.deliveries else ""
+        click.echo(
+            f"{format_count(checked.invocations, 'invocation')}, {format_count(checked.marks, 'mark')}{records}: {wrong}"
+        )
     return PROBLEMS if checked.problems else 0
 
 
@@ -141,26 +144,31 @@ def prune_command(
     with open_history(history, artifacts=artifacts) as opened:
         fates = plan_prune(opened, rules)
         going = [fate for fate in fates if not fate.kept]
-        told = old_deliveries(opened, rules)
-        logs = old_logs(opened, duration(keep_logs, option="--keep-logs"))
-        unindexed = (*logs, *old_decisions(opened, rules))
-        files = carry_out(opened, going) + forget_deliveries(opened, told) + forget_files(opened, unindexed) if yes else 0
+        told = find_expired_deliveries(opened, rules)
+        logs = find_expired_logs(opened, duration(keep_logs, option="--keep-logs"))
+        unindexed = (*logs, *find_expired_decisions(opened, rules))
+        files = (
+            prune_invocations(opened, going) + remove_deliveries(opened, told) + remove_files(opened, unindexed) if yes else 0
+        )
     if form == "json":
         which = [{"invocation": fate.invocation.invocation, "kept": fate.kept, "goes": not fate.kept} for fate in fates]
         click.echo(json_text({"done": yes, "invocations": which, "deliveries": len(told), "logs": len(logs), "files": files}))
         return 0
-    for line in columns([_row(fate) for fate in fates]) if fates else ():
+    for line in align_columns([_row(fate) for fate in fates]) if fates else ():
         click.echo(line)
-    did = f"pruned; {counted(files, 'file')} removed" if yes else "would be pruned; add --yes to prune"
-    records = f" and {counted(len(told), 'delivery record')}" if told else ""
+    did = f"pruned; {format_count(files, 'file')} removed" if yes else "would be pruned; add --yes to prune"
+    records = f" and {format_count(len(told), 'delivery record')}" if told else ""
     records += f" and the logs of {len(logs)}" if logs else ""
-    click.echo(f"{counted(len(going), 'invocation')}{records} {did}")
+    click.echo(f"{format_count(len(going), 'invocation')}{records} {did}")
     return 0
 
 
-def _compared(file: Path, now: int) -> ComparedReleases | None:
-    """What the policy's comparisons stand on, now and later."""
-    from meshkit_chaos.gate.evidence import BASELINE_IN_CLUSTER, BASELINE_RESULTS  # noqa: PLC0415  # start-up time
+def _compared(file: Path, now: int) -> BaselineRetention | None:
+    """Return the releases that a gate policy uses as regression baselines, now or later, so that pruning keeps them.
+
+    Return None if the policy has no regression check.
+    """
+    from meshkit_chaos.gate.evidence import MAX_BASELINE_RESULTS, MAX_CLUSTER_BASELINE_RESULTS  # noqa: PLC0415  # start-up time
     from meshkit_chaos.gate.files import read_policy  # noqa: PLC0415  # start-up time
 
     policy = read_policy(file, None)
@@ -168,13 +176,14 @@ def _compared(file: Path, now: int) -> ComparedReleases | None:
         return None
     baseline = policy.regression.baseline
     before = now - baseline.lag.ns if baseline.until is None else min(baseline.until, now - baseline.lag.ns)
-    clusters = dict.fromkeys(policy.compared_clusters, BASELINE_IN_CLUSTER)
-    return ComparedReleases(subject=baseline.subject, before=before, newest=BASELINE_RESULTS, clusters=clusters)
+    clusters = dict.fromkeys(policy.compared_clusters, MAX_CLUSTER_BASELINE_RESULTS)
+    return BaselineRetention(subject=baseline.subject, before=before, newest=MAX_BASELINE_RESULTS, clusters=clusters)
 
 
-def _row(fate: Fate) -> tuple[str, str, str, str]:
+def _row(fate: RetentionDecision) -> tuple[str, str, str, str]:
+    """Return an invocation's row in the ``prune`` table: its time, verdict, id, and whether it is kept."""
     one = fate.invocation
-    return when(one.at), one.verdict, one.invocation, f"kept: {fate.kept}" if fate.kept else "to prune"
+    return format_utc_minute(one.at), one.verdict, one.invocation, f"kept: {fate.kept}" if fate.kept else "to prune"
 
 
 @click.command(
@@ -205,6 +214,7 @@ def invalidate_command(
 
 
 def _user() -> str:
+    """Return the current user's login name. If it cannot be determined, log a warning and return "unknown"."""
     try:
         return getpass.getuser()
     except (KeyError, OSError):

@@ -1,4 +1,4 @@
-"""``history lease``: one holder at a time for an environment that several machines share, kept in the history's database."""
+"""The ``history lease`` commands, which lock a shared environment through the history's database."""
 
 from __future__ import annotations
 
@@ -9,11 +9,11 @@ from meshkit_chaos.cli.histories import placed
 from meshkit_chaos.cli.options import FORMAT, duration, json_text
 from meshkit_chaos.errors import EnvironmentBusy
 from meshkit_chaos.execution.leases import take_lease, this_process
-from meshkit_chaos.history.leases import Leases
+from meshkit_chaos.history.environment_leases import Leases
 from meshkit_chaos.history.opening import open_history
-from meshkit_chaos.history.projects import NO_PROJECT
+from meshkit_chaos.history.project_identity import NO_PROJECT
+from meshkit_chaos.json_codec import to_plain_data
 from meshkit_chaos.slo import Duration
-from meshkit_chaos.slo.codec import builtins
 
 _NAME = click.argument("name")
 _TOKEN = click.option("--token", type=click.IntRange(1), required=True, help="The fencing token that `lease take` printed.")
@@ -54,7 +54,7 @@ def take_command(name: str, history: str, artifacts: str | None, holder: str | N
             lasting=duration(lasting, option="--for"),
             wait=duration(wait, option="--wait"),
         )
-    click.echo(json_text(builtins(lease)) if form == "json" else str(lease.token))
+    click.echo(json_text(to_plain_data(lease)) if form == "json" else str(lease.token))
     return 0
 
 
@@ -75,7 +75,7 @@ def renew_command(name: str, history: str, artifacts: str | None, token: int, la
         raise EnvironmentBusy(
             f"the lease {name} with token {token} was lost", hint="stop using the environment, and take the lease again"
         )
-    click.echo(json_text(builtins(lease)) if form == "json" else f"held for another {lasting}")
+    click.echo(json_text(to_plain_data(lease)) if form == "json" else f"held for another {lasting}")
     return 0
 
 
@@ -105,9 +105,9 @@ def release_command(name: str, history: str, artifacts: str | None, token: int, 
 def list_command(history: str, artifacts: str | None, form: str) -> int:
     """List the leases that are currently held."""
     with open_history(history, artifacts=artifacts, project=NO_PROJECT) as opened:
-        held = Leases(opened.database).held()
+        held = Leases(opened.database).list_held()
     if form == "json":
-        click.echo(json_text(builtins(held)))
+        click.echo(json_text(to_plain_data(held)))
     else:
         for one in held:
             click.echo(f"{one.name}  {one.holder}  token {one.token}  for {Duration(one.left // 10**9 * 10**9)}")

@@ -1,4 +1,4 @@
-"""``history project``: list the projects of a history, and name the one that owns its earlier records."""
+"""The ``history project`` command, which lists the projects of a history or assigns its existing results to one."""
 
 from __future__ import annotations
 
@@ -7,12 +7,12 @@ import click
 from meshkit_chaos.cli.histories import placed
 from meshkit_chaos.cli.options import FORMAT, json_text
 from meshkit_chaos.errors import UsageError
+from meshkit_chaos.history.locations import open_remote_store
 from meshkit_chaos.history.opening import open_history
-from meshkit_chaos.history.places import opened_shelf
-from meshkit_chaos.history.project_areas import in_index, in_remote, register_in_index, register_in_remote
-from meshkit_chaos.history.projects import MAIN, NO_PROJECT, Project, area_of, current
-from meshkit_chaos.report.escape import one_line
-from meshkit_chaos.report.past import columns
+from meshkit_chaos.history.project_identity import MAIN_AREA, NO_PROJECT, Project, active_entries, area_of
+from meshkit_chaos.history.project_registry import projects_in_index, projects_in_remote, register_in_index, register_in_remote
+from meshkit_chaos.report.history_text import align_columns
+from meshkit_chaos.report.text_escaping import one_line
 
 
 @click.command("project", epilog="Example: meshkit-chaos history project MeshKit")
@@ -31,34 +31,38 @@ def project_command(name: str | None, history: str, artifacts: str | None, remot
     project that writes to the history.
     """
     if remote is not None:
-        with opened_shelf(remote) as shelf:
-            registered = in_remote(shelf)
+        with open_remote_store(remote) as shelf:
+            registered = projects_in_remote(shelf)
             registered = registered if name is None else register_in_remote(shelf, _owner(name, registered))
     else:
         with open_history(
             history, artifacts=artifacts, project=NO_PROJECT, make=name is not None, rebuilding=name is not None
         ) as opened:
             with opened.database.reading() as connection:
-                registered = in_index(connection)
+                registered = projects_in_index(connection)
             registered = registered if name is None else register_in_index(opened.database, _owner(name, registered))
-    rows = [(one.name, one.repository, one.area) for one in reversed(current(registered))]
+    rows = [(one.name, one.repository, one.area) for one in reversed(active_entries(registered))]
     if form == "json":
         click.echo(json_text([dict(zip(("name", "repository", "area"), row, strict=True)) for row in rows]))
     elif rows:
         shown = [(one_line(name) or "-", one_line(repository) or "-", area or "(main)") for name, repository, area in rows]
-        click.echo("\n".join(columns([("project", "repository", "area"), *shown])))
+        click.echo("\n".join(align_columns([("project", "repository", "area"), *shown])))
     else:
         click.echo("no project is registered")
     return 0
 
 
 def _owner(name: str, registered: list[Project]) -> Project:
+    """Return the project entry that assigns the history's main area to the project ``name``.
+
+    Raises UsageError if the name is empty, or if the project already has an area of its own.
+    """
     if not name.strip():
         raise UsageError(
             "the project name is empty", hint="pass the name that is set as `project` in the project's chaos-notify.yaml"
         )
     owner = Project(name=name.strip(), by_operator=True)
-    if area_of(owner, registered) not in (None, MAIN):
+    if area_of(owner, registered) not in (None, MAIN_AREA):
         raise UsageError(
             f"the project {owner} already has its own results in this history, and assigning it the main area's results would "
             "hide them",

@@ -1,4 +1,4 @@
-"""``history export | push | pull``: histories on their way to other machines, and back into results folders."""
+"""The ``history push``, ``pull`` and ``export`` commands, which copy results to and from other locations."""
 
 from __future__ import annotations
 
@@ -16,22 +16,28 @@ from meshkit_chaos.cli.history import PROBLEMS
 from meshkit_chaos.cli.options import FORMAT, duration, json_text
 from meshkit_chaos.errors import HistoryProblem, UsageError
 from meshkit_chaos.execution.reports import derived_documents
-from meshkit_chaos.history.branch import GitBranch
-from meshkit_chaos.history.bundles import spread, unpack
 from meshkit_chaos.history.current_project import this_project
+from meshkit_chaos.history.evidence_bundles import unpack_bundle, write_evidence
 from meshkit_chaos.history.file_store import FileStore
-from meshkit_chaos.history.index import no_documents
-from meshkit_chaos.history.logs import read_logs
+from meshkit_chaos.history.git_branch_store import GitBranchStore
+from meshkit_chaos.history.locations import open_remote_store
+from meshkit_chaos.history.member_logs import read_logs
 from meshkit_chaos.history.opening import open_history
-from meshkit_chaos.history.places import opened_shelf
-from meshkit_chaos.history.project_areas import RemoteArea, in_remote, register_in_index, register_in_remote, require_identity
-from meshkit_chaos.history.projects import MAIN, area_of, new_area, repository_of
-from meshkit_chaos.history.travel import Transferred, pull, push
-from meshkit_chaos.judge.phrases import counted
+from meshkit_chaos.history.project_identity import MAIN_AREA, area_of, new_area_name, normalise_repository_url
+from meshkit_chaos.history.project_registry import (
+    RemoteArea,
+    projects_in_remote,
+    register_in_index,
+    register_in_remote,
+    require_identity,
+)
+from meshkit_chaos.history.remote_sync import TransferReport, pull, push
+from meshkit_chaos.history.repository import no_documents
 from meshkit_chaos.logs import logger
+from meshkit_chaos.text_formatting import format_count
 
 if TYPE_CHECKING:
-    from meshkit_chaos.history.index import History
+    from meshkit_chaos.history.repository import History
 
 _REMOTE = click.argument("remote", metavar="REMOTE")
 
@@ -80,23 +86,30 @@ def pull_command(remote: str, history: str, artifacts: str | None, since: str | 
 
 @contextmanager
 def _own_area(remote: str, history: History, *, register: bool) -> Iterator[FileStore]:
-    """This project's part of a remote. When it is pulled, the history notes which part that is."""
+    """Open this project's area of a remote history store.
+
+    With ``register``, as for a push, the project is registered in the remote. Otherwise, as for a pull, the local history
+    records which area it reads.
+    """
     local = this_project()
-    with opened_shelf(remote) as shelf:
-        project = structs.replace(local, host=isinstance(shelf, GitBranch) and repository_of(shelf.url) == local.repository)
-        registered = in_remote(shelf)
+    with open_remote_store(remote) as shelf:
+        project = structs.replace(
+            local, host=isinstance(shelf, GitBranchStore) and normalise_repository_url(shelf.url) == local.repository
+        )
+        registered = projects_in_remote(shelf)
         require_identity(project, registered, where=shelf.where, writes=register)
         registered = register_in_remote(shelf, project) if register else registered
-        if (area := area_of(project, registered)) == MAIN:
+        if (area := area_of(project, registered)) == MAIN_AREA:
             yield shelf
             return
-        area = area or new_area(project)
-        if not register and history.key_area == MAIN:
+        area = area or new_area_name(project)
+        if not register and history.key_area == MAIN_AREA:
             register_in_index(history.database, structs.replace(local, remote_area=area))
         yield RemoteArea(shelf, area)
 
 
-def _tell(moved: Transferred, what: str, form: str) -> int:
+def _tell(moved: TransferReport, what: str, form: str) -> int:
+    """Print what a push or pull transferred. Return exit code 2 if anything was rejected, and 0 otherwise."""
     for name, why in moved.refused:
         logger.warning(f"{name}: rejected: {why}")
     if form == "json":
@@ -104,15 +117,18 @@ def _tell(moved: Transferred, what: str, form: str) -> int:
         told = {"invocations": moved.invocations, "marks": moved.marks, "deliveries": moved.deliveries, "logs": moved.logs}
         click.echo(json_text({**told, "decisions": moved.decisions, "refused": refused}))
     else:
-        records = f", {counted(moved.deliveries, 'delivery record')}" if moved.deliveries else ""
-        records += f", {counted(moved.decisions, 'decision')}" if moved.decisions else ""
+        records = f", {format_count(moved.deliveries, 'delivery record')}" if moved.deliveries else ""
+        records += f", {format_count(moved.decisions, 'decision')}" if moved.decisions else ""
         records += f", logs of {moved.logs}" if moved.logs else ""
-        click.echo(f"{counted(moved.invocations, 'invocation')} and {counted(moved.marks, 'mark')}{records} {what}")
+        click.echo(f"{format_count(moved.invocations, 'invocation')} and {format_count(moved.marks, 'mark')}{records} {what}")
     return PROBLEMS if moved.refused else 0
 
 
 def _logs(history: History, invocation: str) -> Mapping[str, bytes]:
-    """Their want is no problem, and altered ones are none of the evidence's."""
+    """Return the stored member logs of an invocation, by file name.
+
+    Missing logs are not an error. Altered logs are skipped with a warning, because logs are not part of the evidence.
+    """
     try:
         logs = read_logs(history.database, history.store, invocation)
     except HistoryProblem as problem:
@@ -140,13 +156,13 @@ def export_command(folder: Path, names: tuple[str, ...], history: str, artifacts
                 f"{folder / taken[0]} already exists", hint="choose another directory; existing results are never overwritten"
             )
         for name in chosen:
-            spread(unpack(bundles[name], opened.store.read(bundles[name])), folder / name)
-            spread(_logs(opened, name), folder / name)
+            write_evidence(unpack_bundle(bundles[name], opened.store.read(bundles[name])), folder / name)
+            write_evidence(_logs(opened, name), folder / name)
             for row in opened.documents(name):
                 of = row["digest"]
                 write_derived(folder / name / row["name"], opened.store.read(f"sha256/{of[:2]}/{of[2:]}"))
     if form == "json":
         click.echo(json_text([str(folder / name) for name in chosen]))
     else:
-        click.echo(f"{counted(len(chosen), 'invocation')} exported to {folder}")
+        click.echo(f"{format_count(len(chosen), 'invocation')} exported to {folder}")
     return 0

@@ -1,6 +1,4 @@
-"""``init``: a repository's first scenario file, its tests, an environment and three lines that say what to do with them; or all
-of that for a mesh that there is a pack of.
-"""
+"""The ``init`` command, which creates example scenario, test and environment files, or the files of a pack."""
 
 from __future__ import annotations
 
@@ -12,7 +10,7 @@ import click
 
 from meshkit_chaos.authoring.packs import Pack, pack_named, packs
 from meshkit_chaos.cli.options import FORMAT, json_text
-from meshkit_chaos.environments.kinds.process.resolving import lab_folder
+from meshkit_chaos.environments.kinds.process.member_specs import lab_folder
 from meshkit_chaos.errors import UsageError
 from meshkit_chaos.logs import logger
 
@@ -61,7 +59,7 @@ def init_command(folder: Path, simulated: bool, mesh: str | None, form: str) -> 
 
 
 def _list(form: str) -> int:
-    """One line a mesh."""
+    """Print the name and description of each available pack, and return 0."""
     known = packs()
     if form == "json":
         click.echo(json_text([{"name": pack.name, "about": pack.about} for pack in known]))
@@ -73,11 +71,15 @@ def _list(form: str) -> int:
 
 
 def _lay_down(pack: Pack, folder: Path, form: str) -> int:
+    """Write the files of a pack into ``folder``, print their paths, and return 0."""
     return _written_all(folder, pack.files(), form, "meshkit-chaos run --tag smoke")
 
 
 def _written_all(folder: Path, files: dict[str, str], form: str, then: str) -> int:
-    """Write them, but for a README where there is one already."""
+    """Write the files into ``folder``, print their paths and the command to run next, and return 0.
+
+    An existing README is kept. Raises UsageError if any other file already exists.
+    """
     _refuse(folder, tuple(name for name in files if name != _README))
     if (folder / _README).exists():
         del files[_README]
@@ -89,10 +91,12 @@ def _written_all(folder: Path, files: dict[str, str], form: str, then: str) -> i
 
 
 def _text(folder: str, name: str) -> str:
+    """Return the text of a data file that is shipped inside the ``meshkit_chaos`` package."""
     return (importlib.resources.files("meshkit_chaos") / folder / name).read_text(encoding="utf-8")
 
 
 def _refuse(folder: Path, names: tuple[str, ...]) -> None:
+    """Raise UsageError if ``folder`` is a file, or already contains one of the named files."""
     if folder.exists() and not folder.is_dir():
         raise UsageError(f"{folder} is a file; expected a directory", hint="choose another path")
     taken = [str(folder / name) for name in names if (folder / name).exists() or (folder / name).is_symlink()]
@@ -104,6 +108,7 @@ def _refuse(folder: Path, names: tuple[str, ...]) -> None:
 
 
 def _write(folder: Path, files: dict[str, str]) -> None:
+    """Create the files in ``folder``, given their text by relative path. Raises UsageError if one cannot be created."""
     try:
         folder.mkdir(parents=True, exist_ok=True)
         for name, text in files.items():

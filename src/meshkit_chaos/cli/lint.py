@@ -1,4 +1,4 @@
-"""The command ``lint``: check files without running anything."""
+"""The ``lint`` command, which checks files without running anything."""
 
 from __future__ import annotations
 
@@ -11,9 +11,9 @@ from meshkit_chaos.authoring.lint import lint_files
 from meshkit_chaos.cli.agent_commands import print_commands
 from meshkit_chaos.cli.app import USAGE
 from meshkit_chaos.cli.options import json_text
-from meshkit_chaos.judge.phrases import counted
+from meshkit_chaos.config.problem_formatting import github_annotations, render_problems
 from meshkit_chaos.logs import logger
-from meshkit_chaos.scenario.render import github_annotations, render_problems
+from meshkit_chaos.text_formatting import format_count
 
 
 @click.command("lint", epilog="Example: meshkit-chaos lint chaos-scenarios.yaml --env etcd-lab.yaml --exposition metrics.txt")
@@ -62,6 +62,8 @@ def lint_command(
             click.echo(render_problems(problems, sources), nl=False)
     errors = sum(problem.severity == "error" for problem in problems)
     logger.info(
-        ", ".join((counted(len(sources), "file"), counted(errors, "error"), counted(len(problems) - errors, "warning")))
+        ", ".join(
+            (format_count(len(sources), "file"), format_count(errors, "error"), format_count(len(problems) - errors, "warning"))
+        )
     )
     return USAGE if errors else 0

@@ -1,4 +1,4 @@
-"""The commands ``list faults`` and ``list scenarios``."""
+"""The ``list faults`` and ``list scenarios`` commands."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from meshkit_chaos.faults import CATALOGUE
 from meshkit_chaos.input_files import load_checked
 from meshkit_chaos.logs import logger
 from meshkit_chaos.plan import fault_steps
-from meshkit_chaos.report.escape import one_line
+from meshkit_chaos.report.text_escaping import one_line
 
 
 @click.group("list", cls=CommandGroup, epilog="Example: meshkit-chaos list faults")
@@ -81,5 +81,6 @@ def scenarios_command(selection: tuple[str, ...], file: Path, tags: tuple[str, .
 
 
 def _columns(rows: Sequence[Sequence[str]]) -> str:
+    """Format rows as a text table with left-aligned columns."""
     widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
     return "\n".join("  ".join(map(str.ljust, row, widths)).rstrip() for row in rows)

@@ -1,4 +1,4 @@
-"""``mutate``: distort the samples of a stored run in memory and judge again: which objectives stay green all the same?"""
+"""The ``mutate`` command, which distorts the samples of a stored run to find objectives that still pass."""
 
 from __future__ import annotations
 
@@ -12,11 +12,11 @@ from meshkit_chaos.campaign.campaign import RUNS
 from meshkit_chaos.cli.options import FORMAT, json_text
 from meshkit_chaos.errors import UsageError
 from meshkit_chaos.input_files import load_alone
-from meshkit_chaos.journal.reading import read_record
+from meshkit_chaos.journal.record_reader import read_record
 from meshkit_chaos.journal.store import JOURNAL
-from meshkit_chaos.judge.mutations import MUTATIONS, Mutant, mutants
-from meshkit_chaos.judge.phrases import counted
+from meshkit_chaos.judge.objective_mutations import MUTATIONS, Mutant, evaluate_mutants
 from meshkit_chaos.logs import logger
+from meshkit_chaos.text_formatting import format_count
 
 if TYPE_CHECKING:
     from meshkit_chaos.journal.record import Record
@@ -51,15 +51,16 @@ def mutate_command(place: Path, file: Path | None, form: str) -> int:
     for folder in _runs(place):
         record = read_record(folder)
         if record.started is not None and record.started.control:
-            continue  # without its faults there is nothing that an objective could miss
+            continue  # a control run has no fault for an objective to detect
         scenario = _scenario(record, changed)
         name = record.started.plan.scenario.id if record.started else folder.name
-        told += [_told(folder, name, mutant) for mutant in mutants(record, scenario=scenario)]
+        told += [_told(folder, name, mutant) for mutant in evaluate_mutants(record, scenario=scenario)]
     click.echo(json_text({"mutants": told}) if form == "json" else "\n".join(_lines(told)))
     return _concluded(told)
 
 
 def _runs(place: Path) -> list[Path]:
+    """Return ``path`` if it is a run directory, or else the run directories in it. Raises UsageError if there are none."""
     if (place / JOURNAL).is_file():
         return [place]
     found = [journal.parent for journal in sorted((place / RUNS).glob(f"*/*/{JOURNAL}"))]
@@ -69,6 +70,10 @@ def _runs(place: Path) -> list[Path]:
 
 
 def _scenario(record: Record, changed: ScenarioFile | None) -> Scenario | None:
+    """Return the version of the recorded run's scenario in ``scenario_file``.
+
+    Return None if there is no file or the run never started. Raises UsageError if the file lacks the scenario.
+    """
     if changed is None or record.started is None:
         return None
     wanted = record.started.plan.scenario.id
@@ -79,6 +84,7 @@ def _scenario(record: Record, changed: ScenarioFile | None) -> Scenario | None:
 
 
 def _told(folder: Path, scenario: str, mutant: Mutant) -> dict[str, Any]:
+    """Return the JSON object for the result of one mutation of the run in ``folder``."""
     return {
         "run": str(folder),
         "scenario": scenario,
@@ -92,6 +98,7 @@ def _told(folder: Path, scenario: str, mutant: Mutant) -> dict[str, Any]:
 
 
 def _lines(told: list[dict[str, Any]]) -> Iterator[str]:
+    """Yield the text report of the mutation results, grouped by run and objective."""
     for scenario, run in dict.fromkeys((mutant["scenario"], mutant["run"]) for mutant in told):
         yield f"{scenario}  ({run})"
         mine = [mutant for mutant in told if mutant["run"] == run]
@@ -102,19 +109,22 @@ def _lines(told: list[dict[str, Any]]) -> Iterator[str]:
 
 
 def _sign(mutant: dict[str, Any]) -> str:
+    """Return a mutant's symbol: ✗ if it went undetected, · if it passed as allowed, and ✓ if it was detected."""
     return "✗" if mutant["survives"] else "·" if mutant["verdict"] == "pass" else "✓"
 
 
 def _remark(mutant: dict[str, Any]) -> str:
+    """Explain why the objective passed despite the mutation. Return an empty string if it did not pass."""
     if mutant["survives"]:
         return f"still passes although {MUTATIONS[mutant['mutation']]}: {mutant['sentence']}"
     return "as the objective allows" if mutant["verdict"] == "pass" else ""
 
 
 def _concluded(told: list[dict[str, Any]]) -> int:
+    """Log a summary of the mutations. Return exit code 1 if one went undetected, 2 if none was tested, and otherwise 0."""
     if not told:
         logger.warning("nothing was tested, because no key objective passed in the original run")
         return NOTHING
     green = [mutant for mutant in told if mutant["survives"]]
-    logger.info(f"{counted(len(told), 'distortion')}, {len(green)} not detected")
+    logger.info(f"{format_count(len(told), 'distortion')}, {len(green)} not detected")
     return SURVIVED if green else 0

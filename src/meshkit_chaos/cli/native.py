@@ -1,4 +1,4 @@
-"""``native verify | build | compare``: binaries that are compiled ahead of time, proved to be, and built under a time limit."""
+"""The ``native verify``, ``build`` and ``compare`` commands, for binaries that are compiled ahead of time."""
 
 from __future__ import annotations
 
@@ -12,13 +12,13 @@ from meshkit_chaos.cli.histories import HISTORY
 from meshkit_chaos.cli.options import ALLOW, FORMAT, VARS, json_text, pairs
 from meshkit_chaos.errors import UsageError
 from meshkit_chaos.execution.native_builds import BUILD_RESULT, build_binaries, read_built
-from meshkit_chaos.judge.phrases import counted
+from meshkit_chaos.json_codec import to_plain_data
 from meshkit_chaos.logs import logger
-from meshkit_chaos.slo.codec import builtins
+from meshkit_chaos.text_formatting import format_count
 
 if TYPE_CHECKING:
-    from meshkit_chaos.journal.binaries import BinaryFacts
-    from meshkit_chaos.scenario.environment import Demand
+    from meshkit_chaos.journal.binary_facts import BinaryFacts
+    from meshkit_chaos.scenario.environment import NativeRequirement
 
 REFUSED: Final = 1
 NOTHING_SHOWN: Final = 2
@@ -44,25 +44,29 @@ def native_command() -> None:
 )
 @click.option("--digest", metavar="SHA256", help="The SHA-256 that the file must have (only with one PATH).")
 @FORMAT
-def verify_command(paths: tuple[Path, ...], runtime: str | None, demand: Demand, digest: str | None, form: str) -> int:
+def verify_command(
+    paths: tuple[Path, ...], runtime: str | None, demand: NativeRequirement, digest: str | None, form: str
+) -> int:
     """Inspect each file in PATHS without executing it. Report what kind of binary it is, the evidence for that, and whether it
     is accepted.
 
     Exits with code 0 if all files are accepted, 1 if one is not, and 4 if one cannot be read.
     """
-    from meshkit_chaos.native.verify import host_platform, objections, verify  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.report.builds import facts_text  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.native.verify import find_violations, host_platform, verify  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.report.binary_builds import format_verification  # noqa: PLC0415  # start-up time
 
     if digest is not None and len(paths) != 1:
         raise UsageError("--digest applies to a single file", hint="verify the files one by one")
     wanted = runtime or host_platform()
-    found = [(facts, objections(facts, demand=demand, wanted=wanted, digest=digest or "")) for facts in map(verify, paths)]
+    found = [
+        (facts, find_violations(facts, requirement=demand, runtime=wanted, digest=digest or "")) for facts in map(verify, paths)
+    ]
     if form == "json":
         click.echo(
-            json_text([{**builtins(facts), "accepted": not against, "against": list(against)} for facts, against in found])
+            json_text([{**to_plain_data(facts), "accepted": not against, "against": list(against)} for facts, against in found])
         )
     else:
-        click.echo("\n".join(facts_text(facts, against) for facts, against in found))
+        click.echo("\n".join(format_verification(facts, against) for facts, against in found))
     return REFUSED if any(against for _, against in found) else 0
 
 
@@ -102,16 +106,16 @@ def build_command(
 
     Exits with code 0 if every binary meets the environment's requirements, and 1 otherwise.
     """
+    from meshkit_chaos.durable_files import write_durably  # noqa: PLC0415  # start-up time
     from meshkit_chaos.input_files import load_environment_alone  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.journal.durable import write_durably  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.report.builds import build_junit, build_text  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.report.binary_builds import build_junit, format_build_report  # noqa: PLC0415  # start-up time
 
     described = load_environment_alone(environment)
     report = build_binaries(described, names, out=out, variables=pairs(given, option="--var"), allow_commands=allow)
     if junit is not None:
         junit.parent.mkdir(parents=True, exist_ok=True)
         write_durably(junit, build_junit(report))
-    click.echo(json_text(builtins(report)) if form == "json" else build_text(report))
+    click.echo(json_text(to_plain_data(report)) if form == "json" else format_build_report(report))
     return 0 if report.ok else REFUSED
 
 
@@ -131,7 +135,7 @@ def compare_command(then: str, now: str, history: str, max_growth: str | None, f
     Exits with code 1 if a native binary was removed, is no longer native, or grew by more than --max-growth.
     """
     from meshkit_chaos.native.compare import compare  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.report.builds import comparison_text  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.report.binary_builds import format_binary_differences  # noqa: PLC0415  # start-up time
     from meshkit_chaos.slo import Ratio  # noqa: PLC0415  # start-up time
 
     try:
@@ -139,14 +143,14 @@ def compare_command(then: str, now: str, history: str, max_growth: str | None, f
     except ValueError as error:
         raise UsageError(f"--max-growth: {error}", hint="write --max-growth 10%") from error
     before, after = _binaries_of(then, history), _binaries_of(now, history)
-    if len(before) == len(after) == 1:  # two files are compared whatever they are called
+    if len(before) == len(after) == 1:  # compare two single files even if their names differ
         before = dict(zip(after, before.values(), strict=True))
     names = dict.fromkeys((*before, *after))
     found = [compare(name, before.get(name), after.get(name)) for name in names]
     if form == "json":
-        click.echo(json_text(builtins(found)))
+        click.echo(json_text(to_plain_data(found)))
     elif found:
-        click.echo(comparison_text(found))
+        click.echo(format_binary_differences(found))
     if not found:
         logger.warning("there is no binary on either side")
         return NOTHING_SHOWN
@@ -157,6 +161,7 @@ def compare_command(then: str, now: str, history: str, max_growth: str | None, f
 
 
 def _binaries_of(given: str, history: str) -> dict[str, BinaryFacts | None]:
+    """Return the properties of binaries by name, from a binary, a ``native build`` result or a subject label KEY=VALUE."""
     from meshkit_chaos.native.verify import verify  # noqa: PLC0415  # start-up time
 
     path = Path(given)
@@ -169,16 +174,17 @@ def _binaries_of(given: str, history: str) -> dict[str, BinaryFacts | None]:
 
 
 def _released(subject: str, history: str) -> dict[str, BinaryFacts | None]:
-    """The binaries of the newest run of a subject whose record describes any. Raises UsageError where there is none."""
-    from meshkit_chaos.history.model import Ask  # noqa: PLC0415  # start-up time
+    """Return the binaries of the newest run that has the subject label and recorded any. Raises UsageError if none did."""
+    from meshkit_chaos.history.data_model import ResultQuery  # noqa: PLC0415  # start-up time
     from meshkit_chaos.history.opening import open_history  # noqa: PLC0415  # start-up time
 
     with open_history(history) as reader:
-        results = reader.results(Ask(subject=pairs([subject], option="THEN and NOW")))
+        results = reader.results(ResultQuery(subject=pairs([subject], option="THEN and NOW")))
     told = [run.executables for result in results for run in result.runs if run.executables]
     if not told:
         raise UsageError(
-            f"the history has {counted(len(results), 'result')} for {subject}, but none of them recorded which binaries were "
+            f"the history has {format_count(len(results), 'result')} for {subject}, but none of them recorded which "
+            "binaries were "
             "run",
             hint="binaries are recorded only if the environment file has a `binaries` section; `history list` shows the "
             "stored runs",

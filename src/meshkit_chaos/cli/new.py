@@ -1,4 +1,4 @@
-"""``new``: one more scenario in a scenario file, with its tests, as text: nothing else in the files changes."""
+"""The ``new`` command, which appends a scenario and its tests to existing files and leaves the rest unchanged."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from meshkit_chaos.slo.objective import OBJECTIVE_TYPES
 
 if TYPE_CHECKING:
     from meshkit_chaos.scenario.model import Scenario
-    from meshkit_chaos.scenario.sketch import Demand
+    from meshkit_chaos.scenario.new_scenario_text import ObjectiveSketch
     from meshkit_chaos.slo import Duration
 
 T = TypeVar("T")
@@ -99,21 +99,21 @@ def new_command(
     one in which the scenario passes, and one for each objective in which that objective fails. Nothing is written if the
     scenario would fail `lint`.
     """
-    from meshkit_chaos.scenario import sketch as sketching  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.scenario import new_scenario_text as sketching  # noqa: PLC0415  # start-up time
 
     text, existing, described = read_scenario_file(file, environment)
     ids = [scenario.id for scenario in existing]
-    target = _read("--target", lambda: sketching.read_target(targets))
-    kind = _read("--fault", lambda: sketching.read_fault(fault))
+    target = _read("--target", lambda: sketching.parse_target(targets))
+    kind = _read("--fault", lambda: sketching.validate_fault_name(fault))
     demands = _demands(slos, existing, text)
-    sketch = sketching.Sketch(
-        id=_read("ID", lambda: sketching.read_id(name, ids)),
+    sketch = sketching.ScenarioSketch(
+        id=_read("ID", lambda: sketching.validate_new_scenario_id(name, ids)),
         title=title or f"After {kind} of {', '.join(targets)}: {'; '.join(slos)}",
         fault=kind,
         target=target,
         hold=_hold(kind, hold, demands),
-        demands=demands,
-        parameters=_read("--with", lambda: sketching.read_parameters(given)),
+        objectives=demands,
+        parameters=_read("--with", lambda: sketching.parse_fault_parameters(given)),
     )
     text, scenario = append_scenario(sketch, file, text, described)
     write_with_tests(file, text, scenario, described)
@@ -121,14 +121,18 @@ def new_command(
 
 
 def _read(option: str, read: Callable[[], T]) -> T:
+    """Return the result of ``parse``, converting a ValueError into a UsageError that names the option."""
     try:
         return read()
     except ValueError as error:
         raise UsageError(f"{option}: {error}") from None
 
 
-def _hold(kind: str, given: str | None, demands: Sequence[Demand]) -> Duration | None:
-    """By default the fault outlasts every ``converge`` limit. Otherwise the revert could end the outage and cause a pass."""
+def _hold(kind: str, given: str | None, demands: Sequence[ObjectiveSketch]) -> Duration | None:
+    """Return how long the fault stays active: the ``--hold`` value, a default, or None for a momentary fault.
+
+    The default outlasts every ``converge`` limit. Otherwise the revert could end the outage and cause a pass.
+    """
     from meshkit_chaos.faults import CATALOGUE  # noqa: PLC0415  # start-up time
     from meshkit_chaos.slo import Duration  # noqa: PLC0415  # start-up time
 
@@ -144,15 +148,16 @@ def _hold(kind: str, given: str | None, demands: Sequence[Demand]) -> Duration |
     return Duration(max([Duration.parse(_HOLD).ns, *limits]))
 
 
-def _demands(slos: Sequence[str], existing: Sequence[Scenario], text: str) -> tuple[Demand, ...]:
-    from meshkit_chaos.scenario.insertion import keys_at  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.scenario.sketch import read_demand  # noqa: PLC0415  # start-up time
+def _demands(slos: Sequence[str], existing: Sequence[Scenario], text: str) -> tuple[ObjectiveSketch, ...]:
+    """Parse the ``--slo`` options, which may refer to indicators of the scenario file or of an earlier ``--slo``."""
+    from meshkit_chaos.config.yaml_insertion import keys_at  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.scenario.new_scenario_text import parse_objective  # noqa: PLC0415  # start-up time
 
     used = {indicator.name: indicator for scenario in existing for indicator in scenario.indicators}
     known = {name: (used[name].query, used[name].band) if name in used else None for name in keys_at(text, "indicators")}
     demands = []
     for slo in slos:
-        demand = _read("--slo", lambda slo=slo: read_demand(slo, known))  # type: ignore[misc]  # a default argument binds it
+        demand = _read("--slo", lambda slo=slo: parse_objective(slo, known))  # type: ignore[misc]  # the default argument binds the loop variable
         if demand.query is not None and demand.band is not None:
             known[demand.indicator] = (demand.query, demand.band)
         demands.append(demand)

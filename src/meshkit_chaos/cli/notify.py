@@ -1,4 +1,4 @@
-"""``notify``: who is told what. Here the group, looking at what waits, and settling what the program must not decide alone."""
+"""The ``notify`` command group, and its ``status``, ``resolve`` and ``lint`` commands."""
 
 from __future__ import annotations
 
@@ -9,24 +9,25 @@ from typing import TYPE_CHECKING, Final
 
 import click
 
+from meshkit_chaos.cli.agent_commands import print_commands
 from meshkit_chaos.cli.app import USAGE
 from meshkit_chaos.cli.groups import CommandGroup
 from meshkit_chaos.cli.histories import placed
 from meshkit_chaos.cli.notify_channels import ROUTES_OPTION, UNDELIVERED, entry_data
 from meshkit_chaos.cli.options import FORMAT, json_text
-from meshkit_chaos.deliver.flush_outbox import keep_records
 from meshkit_chaos.errors import UsageError
 from meshkit_chaos.history.opening import open_history
 from meshkit_chaos.input_files import labels_beside, read_document
-from meshkit_chaos.judge.phrases import counted
 from meshkit_chaos.logs import logger
+from meshkit_chaos.notify.flush_outbox import keep_records
+from meshkit_chaos.text_formatting import format_count
 
 if TYPE_CHECKING:
-    from meshkit_chaos.deliver.outbox import How, OutboxRow
+    from meshkit_chaos.notify.outbox import OutboxRow, Resolution
 
 
 class _Group(CommandGroup):
-    """The commands of this module, and those that send or show what would be sent, which stand in modules of their own."""
+    """The ``notify`` command group, which imports the subcommands of other modules on demand."""
 
     _more: Final = {
         **dict.fromkeys(("send", "flush", "watch", "test"), "notify_sending"),
@@ -39,6 +40,7 @@ class _Group(CommandGroup):
         return [*self._more, *super().list_commands(ctx)]
 
     def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:
+        """Return the named subcommand, importing its module if necessary, or None if there is no such subcommand."""
         if cmd_name not in self._more:
             return super().get_command(ctx, cmd_name)
         command = getattr(importlib.import_module(f"meshkit_chaos.cli.{self._more[cmd_name]}"), f"{cmd_name}_command")
@@ -62,30 +64,31 @@ def status_command(history: str, artifacts: str | None, every: bool, form: str) 
 
     Exits with code 2 if a message that was due has not been delivered.
     """
-    from meshkit_chaos.deliver.outbox import Outbox  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.notify.outbox import Outbox  # noqa: PLC0415  # start-up time
 
     with open_history(history, artifacts=artifacts) as opened:
         outbox = Outbox(opened.database)
-        now, entries = outbox.instant(), outbox.entries()
-    shown = [one for one in entries if every or one.undelivered(now) or one.delivery.state == "pending"]
-    wrong = sum(one.undelivered(now) for one in entries)
+        now, entries = outbox.current_time(), outbox.entries()
+    shown = [one for one in entries if every or one.needs_attention(now) or one.delivery.state == "pending"]
+    wrong = sum(one.needs_attention(now) for one in entries)
     if form == "json":
         click.echo(json_text([entry_data(one, now) for one in shown]))
     else:
         for line in _lines(shown):
             click.echo(line)
         delivered = sum(one.delivery.state == "delivered" for one in entries)
-        logger.info(f"{delivered} delivered, {counted(len(shown), 'row')} shown, {wrong} overdue, uncertain or failed")
+        logger.info(f"{delivered} delivered, {format_count(len(shown), 'row')} shown, {wrong} overdue, uncertain or failed")
     return UNDELIVERED if wrong else 0
 
 
 def _lines(entries: list[OutboxRow]) -> list[str]:
-    from meshkit_chaos.report.past import columns, when  # noqa: PLC0415  # start-up time
+    """Return the lines of a table of outbox messages and their delivery states."""
+    from meshkit_chaos.report.history_text import align_columns, format_utc_minute  # noqa: PLC0415  # start-up time
 
     rows = [
         (
-            when(one.delivery.action.at),
-            "held" if one.held else one.delivery.became,
+            format_utc_minute(one.delivery.action.at),
+            "held" if one.held else one.delivery.display_state,
             one.delivery.action.channel,
             one.delivery.action.occasion,
             str(one.delivery.attempts),
@@ -96,7 +99,7 @@ def _lines(entries: list[OutboxRow]) -> list[str]:
         for one in entries
     ]
     head = ("when (UTC)", "state", "channel", "occasion", "tried", "title", "key", "why")
-    return columns([head, *rows]) if rows else []
+    return align_columns([head, *rows]) if rows else []
 
 
 @notify_command.command("resolve", epilog="Example: meshkit-chaos notify resolve v1:9f2c01 --sent")
@@ -114,11 +117,13 @@ def _lines(entries: list[OutboxRow]) -> list[str]:
     "--reference", default="", metavar="ID", help="With --sent: the id of the message in the channel, such as a ticket number."
 )
 @click.option("--by", help="The person who resolves the message.  [default: the current user]")
-def resolve_command(key: str, history: str, artifacts: str | None, how: How | None, reference: str, by: str | None) -> int:
+def resolve_command(
+    key: str, history: str, artifacts: str | None, how: Resolution | None, reference: str, by: str | None
+) -> int:
     """Mark the notification KEY as sent, send it again, or drop it. Use this if its delivery is uncertain, has failed or is
     still pending.
     """
-    from meshkit_chaos.deliver.outbox import Outbox  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.notify.outbox import Outbox  # noqa: PLC0415  # start-up time
 
     if how is None:
         raise UsageError("specify how to resolve the message", hint="add --sent, --again or --drop")
@@ -134,6 +139,7 @@ def resolve_command(key: str, history: str, artifacts: str | None, how: How | No
 
 
 def _user() -> str:
+    """Return the current user's login name, or a placeholder if it cannot be determined."""
     try:
         return getpass.getuser()
     except (KeyError, OSError):
@@ -147,20 +153,19 @@ def lint_command(routes: Path, form: str) -> int:
     """Check the routes file for errors in channels and owners, and for events that no route would deliver. The command makes no
     network requests and reads no secrets.
     """
-    from meshkit_chaos.deliver.load import load_routing  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.scenario.render import github_annotations, render_problems  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.slo.codec import builtins  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.config.problem_formatting import github_annotations, render_problems  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.json_codec import to_plain_data  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.notify.routes_loader import load_routing  # noqa: PLC0415  # start-up time
 
     data = read_document(routes)
     loaded = load_routing(data, path=str(routes), labels=labels_beside(routes))
     if form == "json":
         import dataclasses  # noqa: PLC0415  # start-up time
 
-        click.echo(json_text(builtins([dataclasses.asdict(problem) for problem in loaded.problems])))
+        click.echo(json_text(to_plain_data([dataclasses.asdict(problem) for problem in loaded.problems])))
+    elif form == "github":
+        print_commands(github_annotations(loaded.problems))
     elif loaded.problems:
-        text = (
-            github_annotations(loaded.problems) if form == "github" else render_problems(loaded.problems, {str(routes): data})
-        )
-        click.echo(text, nl=False)
-    logger.info(f"{routes}: {counted(len(loaded.problems), 'finding')}")
+        click.echo(render_problems(loaded.problems, {str(routes): data}), nl=False)
+    logger.info(f"{routes}: {format_count(len(loaded.problems), 'finding')}")
     return USAGE if loaded.value is None else 0

@@ -1,4 +1,4 @@
-"""What all ``notify`` commands share: the routes file, its channels ready to send, emptying the outbox, and how that ends."""
+"""The options and the delivery status output that the ``notify`` commands share."""
 
 from __future__ import annotations
 
@@ -9,12 +9,12 @@ from typing import TYPE_CHECKING, Any, Final
 import click
 
 from meshkit_chaos.input_files import OVERRIDES, ROUTES
-from meshkit_chaos.judge.phrases import counted
+from meshkit_chaos.json_codec import to_plain_data
 from meshkit_chaos.logs import logger
-from meshkit_chaos.slo.codec import builtins
+from meshkit_chaos.text_formatting import format_count
 
 if TYPE_CHECKING:
-    from meshkit_chaos.deliver.outbox import OutboxRow
+    from meshkit_chaos.notify.outbox import OutboxRow
 
 DECISION = click.option(
     "--decision",
@@ -59,19 +59,19 @@ LEASE = click.option(
 
 
 def ended(entries: Sequence[OutboxRow], now: int) -> int:
-    """Say what did not arrive, and give the exit code: 0 only where everything that was due did."""
-    left = [one for one in entries if one.undelivered(now)]
+    """Log undelivered messages and a summary. Return exit code 0 if every due message was delivered, and 2 otherwise."""
+    left = [one for one in entries if one.needs_attention(now)]
     for delivery in (one.delivery for one in left):
         logger.warning(
             f"{delivery.action.key}: {delivery.state} for {delivery.action.channel}: {delivery.error or 'not tried yet'}"
         )
     done = sum(one.delivery.state == "delivered" for one in entries)
-    logger.info(f"{counted(done, 'message')} delivered" + (f", {len(left)} not delivered" if left else ""))
+    logger.info(f"{format_count(done, 'message')} delivered" + (f", {len(left)} not delivered" if left else ""))
     return UNDELIVERED if left else 0
 
 
 def entry_data(entry: OutboxRow, now: int) -> dict[str, Any]:
-    """A row as JSON has it."""
+    """Return the JSON object for an outbox message and its delivery state at the time ``now``."""
     delivery = entry.delivery
     return {
         "key": delivery.action.key,
@@ -82,11 +82,11 @@ def entry_data(entry: OutboxRow, now: int) -> dict[str, Any]:
         "reason": delivery.action.reason,
         "state": delivery.state,
         "held": entry.held,
-        "undelivered": entry.undelivered(now),
+        "undelivered": entry.needs_attention(now),
         "attempts": delivery.attempts,
         "tried_at": delivery.tried_at,
         "settled_at": delivery.settled_at,
         "not_before": None if entry.held else entry.not_before,
         "error": delivery.error,
-        "receipt": builtins(delivery.receipt),
+        "receipt": to_plain_data(delivery.receipt),
     }

@@ -1,4 +1,4 @@
-"""``notify init``: a first routes file, for a chat and for tickets."""
+"""The ``notify init`` command, which creates an example routes file for a chat channel and an issue tracker."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""``notify listen``: the receiver of a webhook channel on loopback, so that routes can be tried out with nobody's server."""
+"""The ``notify listen`` command: a local webhook receiver for testing routes without an external server."""
 
 from __future__ import annotations
 
@@ -12,12 +12,12 @@ import click
 from meshkit_chaos.cli.notify_channels import ROUTES_OPTION
 from meshkit_chaos.cli.options import FORMAT
 from meshkit_chaos.clock import SystemClock
-from meshkit_chaos.deliver.routes_file import read_routes
 from meshkit_chaos.errors import UsageError
 from meshkit_chaos.logs import logger
+from meshkit_chaos.notify.routes_file import read_routes
 
 if TYPE_CHECKING:
-    from meshkit_chaos.measure.loopback import Answer, Request
+    from meshkit_chaos.measure.loopback_server import HttpResponse, Request
 
 
 @click.command("listen", epilog="Example: meshkit-chaos notify listen own --address address.txt")
@@ -31,14 +31,14 @@ def listen_command(channel: str, routes: Path, address: Path | None, count: int 
 
     The receiver listens on a free loopback port. It rejects and reports messages with an invalid signature.
     """
-    from meshkit_chaos.deliver.channels.webhook.sender import Webhook  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.notify.channels.webhook.sender import Webhook  # noqa: PLC0415  # start-up time
 
     ways = read_routes(routes)
     found = next((one for one in ways.routing.channels if one.id == channel), None)
     if not isinstance(found, Webhook):
         names = ", ".join(one.id for one in ways.routing.channels if isinstance(one, Webhook)) or "none"
         raise UsageError(f"{routes} has no webhook {channel!r}", hint=f"available: {names}")
-    secret = ways.secrets.read(found.secret, what=f"the secret of {channel}")
+    secret = ways.secrets.read(found.secret, purpose=f"the secret of {channel}")
     try:
         asyncio.run(_Receiver(secret=secret, form=form, count=count).serve(lambda url: _listening(url, address)))
     except KeyboardInterrupt:
@@ -47,6 +47,7 @@ def listen_command(channel: str, routes: Path, address: Path | None, count: int 
 
 
 def _listening(url: str, address: Path | None) -> None:
+    """Log the receiver's URL, and write it to ``address_file`` if given. Raises UsageError if that fails."""
     if address is not None:
         try:
             address.write_text(f"{url}\n", encoding="utf-8")
@@ -56,7 +57,7 @@ def _listening(url: str, address: Path | None) -> None:
 
 
 class _Receiver:
-    """Checks and prints. What comes twice, by its key, is printed once."""
+    """A webhook receiver that verifies signatures and prints each message once per idempotency key."""
 
     def __init__(self, *, secret: str, form: str, count: int | None) -> None:
         self._secret = secret
@@ -66,37 +67,40 @@ class _Receiver:
         self._enough = asyncio.Event()
 
     async def serve(self, listening: Callable[[str], None]) -> None:
-        from meshkit_chaos.measure.loopback import serving  # noqa: PLC0415  # start-up time
+        """Listen on loopback, pass the URL to ``on_listening``, and return once the requested number of messages arrived."""
+        from meshkit_chaos.measure.loopback_server import serve_on_loopback  # noqa: PLC0415  # start-up time
 
-        async with serving(self) as url:
+        async with serve_on_loopback(self) as url:
             listening(url)
             await self._enough.wait()
 
-    async def __call__(self, request: Request) -> Answer:
-        from meshkit_chaos.deliver.signing import HEADER, verified  # noqa: PLC0415  # start-up time
-        from meshkit_chaos.measure.loopback import Answer  # noqa: PLC0415  # start-up time
+    async def __call__(self, request: Request) -> HttpResponse:
+        """Handle a webhook request: reject it with 401 unless it is a correctly signed POST, and print a new message."""
+        from meshkit_chaos.measure.loopback_server import HttpResponse  # noqa: PLC0415  # start-up time
+        from meshkit_chaos.notify.signing import HEADER, verified  # noqa: PLC0415  # start-up time
 
         header = request.headers.get(HEADER.lower(), "")
         if request.method != "POST" or not verified(self._secret, request.body, header, now_s=SystemClock().wall_ns() // 10**9):
             logger.warning(
                 f"rejected a {request.method} request: its signature is too old, or was not made with this channel's secret"
             )
-            return Answer.of({"error": "the signature is invalid"}, status=401)
+            return HttpResponse.from_json({"error": "the signature is invalid"}, status=401)
         key = request.headers.get("idempotency-key", "")
         if key not in self._keys:
             self._keys.add(key)
             click.echo(self._printed(request.body))
             if self._count is not None and len(self._keys) >= self._count:
                 self._enough.set()
-        return Answer.of({"taken": key})
+        return HttpResponse.from_json({"taken": key})
 
     def _printed(self, body: bytes) -> str:
+        """Format a webhook body for printing, as the raw JSON or as a one-line summary."""
         import msgspec  # noqa: PLC0415  # start-up time
 
-        from meshkit_chaos.deliver.channels.webhook.sender import Document  # noqa: PLC0415  # start-up time
-        from meshkit_chaos.report.escape import one_line, visible  # noqa: PLC0415  # start-up time
+        from meshkit_chaos.notify.channels.webhook.sender import Document  # noqa: PLC0415  # start-up time
+        from meshkit_chaos.report.text_escaping import escape_unprintable, one_line  # noqa: PLC0415  # start-up time
 
         if self._form == "json":
             return body.decode("utf-8")
         found = msgspec.json.decode(body, type=Document)
-        return visible(one_line(f"{found.occasion}: {found.message.title}"))
+        return escape_unprintable(one_line(f"{found.occasion}: {found.message.title}"))

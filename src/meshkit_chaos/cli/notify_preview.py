@@ -1,4 +1,7 @@
-"""``notify preview``: exactly what ``notify send`` would send, where and why; without sending, writing or reading a secret."""
+"""The ``notify preview`` command, which shows what ``notify send`` would send, where and why.
+
+It sends nothing, stores nothing and reads no secrets.
+"""
 
 from __future__ import annotations
 
@@ -13,23 +16,23 @@ import click
 from meshkit_chaos.cli.histories import placed
 from meshkit_chaos.cli.notify_channels import DECISION, OVERRIDES_OPTION, ROUTES_OPTION
 from meshkit_chaos.cli.options import FORMAT, json_text
-from meshkit_chaos.deliver.routes_file import RoutesFile, open_channel, read_routes
-from meshkit_chaos.deliver.triggers import by_decisions, by_results, known_invocation
 from meshkit_chaos.errors import CannotRun, HistoryProblem, UsageError
 from meshkit_chaos.gate.files import decision_in
 from meshkit_chaos.history.current_project import this_project
 from meshkit_chaos.history.opening import open_history
-from meshkit_chaos.history.project_areas import UnknownProject
-from meshkit_chaos.judge.phrases import counted
+from meshkit_chaos.history.project_registry import UnknownProject
+from meshkit_chaos.json_codec import to_plain_data
 from meshkit_chaos.logs import logger
-from meshkit_chaos.slo.codec import builtins
+from meshkit_chaos.notify.routes_file import RoutesFile, open_channel, read_routes
+from meshkit_chaos.notify.triggers import by_decisions, by_results, known_invocation
+from meshkit_chaos.text_formatting import format_count
 
 if TYPE_CHECKING:
-    from meshkit_chaos.deliver.action import Action, Delivery
-    from meshkit_chaos.deliver.explaining import Explained
-    from meshkit_chaos.deliver.sending import Rendered, Sender
-    from meshkit_chaos.deliver.settings import Routing
-    from meshkit_chaos.history.index import Derived, History
+    from meshkit_chaos.history.repository import EvaluatedBundle, History
+    from meshkit_chaos.notify.delivery_types import Delivery, NotifyAction
+    from meshkit_chaos.notify.route_explanations import ExplainedEvent
+    from meshkit_chaos.notify.sender_protocol import RequestPreview, Sender
+    from meshkit_chaos.notify.settings import Routing
     from meshkit_chaos.scenario.metric_sources import SecretRef
 
 
@@ -61,29 +64,29 @@ def preview_command(
     ways = read_routes(routes)
     later = by_decisions(ways.routing, [decision_in(file) for file in decisions], overrides)
     with _history(history, artifacts, ways) as opened:
-        from meshkit_chaos.deliver.ingesting import rehearsed  # noqa: PLC0415  # start-up time
+        from meshkit_chaos.notify.result_ingestion import preview_notifications  # noqa: PLC0415  # start-up time
 
         folders = [_derived(Path(one)) for one in results if Path(one).is_dir()]
         known = [known_invocation(opened, one) for one in results if not Path(one).is_dir()]
-        decided, threads = rehearsed(opened, folders, known, by_results(ways.routing), later)
+        decided, threads = preview_notifications(opened, folders, known, by_results(ways.routing), later)
         answers = _explained(opened, folders, known, ways.routing) if explain else ()
     shown = _rendered(ways, decided.new, threads)
     if form == "json":
         messages = [_data(action, rendered, why) for action, rendered, why in shown]
-        click.echo(json_text({"messages": messages, "explained": builtins(answers)} if explain else messages))
+        click.echo(json_text({"messages": messages, "explained": to_plain_data(answers)} if explain else messages))
     else:
         for action, rendered, why in shown:
             click.echo("\n".join(_lines(action, rendered, why)) + "\n")
         for answer in answers:
             click.echo("\n".join(_answer_lines(answer)))
     earlier = "; messages that were already queued or sent are not repeated (`notify status --all` lists them)"
-    logger.info(f"{counted(len(decided.new), 'message')} would be sent{'' if decided.new else earlier}")
+    logger.info(f"{format_count(len(decided.new), 'message')} would be sent{'' if decided.new else earlier}")
     return 0
 
 
 @contextlib.contextmanager
 def _history(location: str, artifacts: str | None, ways: RoutesFile) -> Iterator[History]:
-    """The history as it is; an empty one that is gone afterwards where there is none."""
+    """Open the history, or a temporary empty one if the history does not exist or does not know this project."""
     with contextlib.ExitStack() as stack:
         try:
             opened = stack.enter_context(
@@ -97,40 +100,50 @@ def _history(location: str, artifacts: str | None, ways: RoutesFile) -> Iterator
         yield opened
 
 
-def _explained(opened: History, folders: Sequence[Derived], known: Sequence[str], routing: Routing) -> tuple[Explained, ...]:
-    from meshkit_chaos.deliver.explaining import explained  # noqa: PLC0415  # start-up time
+def _explained(
+    opened: History, folders: Sequence[EvaluatedBundle], known: Sequence[str], routing: Routing
+) -> tuple[ExplainedEvent, ...]:
+    """Explain which routes match each event of the given results and of the given stored invocations."""
+    from meshkit_chaos.notify.route_explanations import explain_routing  # noqa: PLC0415  # start-up time
 
     held = [whole for name in known if (whole := opened.invocation(name)) is not None]
     every = [*((one.invocation, one.scenarios) for one in folders), *held]
-    return tuple(one for whole in every for one in explained(*whole, history=opened, routing=routing))
+    return tuple(one for whole in every for one in explain_routing(*whole, history=opened, routing=routing))
 
 
-def _answer_lines(answer: Explained) -> list[str]:
-    from meshkit_chaos.report.escape import visible  # noqa: PLC0415  # start-up time
+def _answer_lines(answer: ExplainedEvent) -> list[str]:
+    """Return the lines that show an event, and whether and why each route matches it."""
+    from meshkit_chaos.report.text_escaping import escape_unprintable  # noqa: PLC0415  # start-up time
 
-    note = f" (quiet: {answer.quiet})" if answer.quiet else " (no route matches)" if answer.untold else ""
+    note = f" (quiet: {answer.quiet})" if answer.quiet else " (no route matches)" if answer.is_unrouted else ""
     head = f"{answer.occasion}: {answer.what}{note}"
     routes = [f"  {'matches' if one.taken else 'no match'}  {one.route}: {one.why}" for one in answer.matches]
-    return [visible(line.replace("\n", " ")) for line in (head, *routes)]
+    return [escape_unprintable(line.replace("\n", " ")) for line in (head, *routes)]
 
 
-def _derived(out: Path) -> Derived:
-    """Raises HistoryProblem where the folder holds no invocation."""
-    from meshkit_chaos.history.bundles import collect  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.history.evidence import LOG  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.history.index import derive  # noqa: PLC0415  # start-up time
+def _derived(out: Path) -> EvaluatedBundle:
+    """Derive the history entries of a results directory without storing them.
 
-    evidence = collect(out)
-    if LOG not in evidence:
-        raise HistoryProblem(f"{out} contains no {LOG}", hint="pass the directory that you used as --out")
-    return derive(evidence)
+    Raises HistoryProblem if the directory contains no invocation.
+    """
+    from meshkit_chaos.history.evidence_bundles import collect_evidence  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.history.evidence_files import INVOCATION_LOG  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.history.repository import evaluate_evidence  # noqa: PLC0415  # start-up time
+
+    evidence = collect_evidence(out)
+    if INVOCATION_LOG not in evidence:
+        raise HistoryProblem(f"{out} contains no {INVOCATION_LOG}", hint="pass the directory that you used as --out")
+    return evaluate_evidence(evidence)
 
 
 def _rendered(
-    ways: RoutesFile, actions: Sequence[Action], threads: dict[tuple[str, str], tuple[Delivery, ...]]
-) -> list[tuple[Action, Rendered | None, str]]:
-    """Each action as its channel would send it; or why that cannot be said."""
-    found: list[tuple[Action, Rendered | None, str]] = []
+    ways: RoutesFile, actions: Sequence[NotifyAction], threads: dict[tuple[str, str], tuple[Delivery, ...]]
+) -> list[tuple[NotifyAction, RequestPreview | None, str]]:
+    """Render each notification as its channel would send it.
+
+    Each result holds the action, the rendered message, and an error text. The message is None if the channel cannot be opened.
+    """
+    found: list[tuple[NotifyAction, RequestPreview | None, str]] = []
     senders: dict[str, Sender] = {}
     unread = _unread(ways)
     try:
@@ -152,20 +165,22 @@ def _rendered(
 
 
 def _unread(ways: RoutesFile) -> RoutesFile:
-    """The same with stand-ins for all secrets."""
-    from meshkit_chaos.measure.access import SourceSecrets  # noqa: PLC0415  # start-up time
+    """Return a copy of the routes file in which every secret resolves to a placeholder."""
+    from meshkit_chaos.measure.server_access import SourceSecrets  # noqa: PLC0415  # start-up time
 
     class Unread(SourceSecrets):
-        """Reads nothing: what is shown holds no secret, so it needs none."""
+        """A secret source that returns a placeholder, because a preview shows no secrets and so needs none."""
 
-        def read(self, reference: SecretRef, *, what: str) -> str:
-            del reference, what
+        def read(self, reference: SecretRef, *, purpose: str) -> str:
+            """Return a placeholder URL instead of reading the secret."""
+            del reference, purpose
             return "https://placeholder-for-your-secret.invalid/"
 
     return RoutesFile(routing=ways.routing, secrets=Unread(folder=ways.folder), folder=ways.folder)
 
 
-def _data(action: Action, rendered: Rendered | None, why: str) -> dict[str, Any]:
+def _data(action: NotifyAction, rendered: RequestPreview | None, why: str) -> dict[str, Any]:
+    """Return the JSON object for one previewed message. ``problem`` explains why it could not be rendered."""
     return {
         "key": action.key,
         "channel": action.channel,
@@ -173,13 +188,14 @@ def _data(action: Action, rendered: Rendered | None, why: str) -> dict[str, Any]
         "occasion": action.occasion,
         "reason": action.reason,
         "title": action.message.title,
-        "rendered": None if rendered is None else builtins(rendered),
+        "rendered": None if rendered is None else to_plain_data(rendered),
         "problem": why,
     }
 
 
-def _lines(action: Action, rendered: Rendered | None, why: str) -> list[str]:
-    from meshkit_chaos.report.escape import one_line, visible  # noqa: PLC0415  # start-up time
+def _lines(action: NotifyAction, rendered: RequestPreview | None, why: str) -> list[str]:
+    """Return the lines that preview one message: its channel, reason, size and body, or why it cannot be rendered."""
+    from meshkit_chaos.report.text_escaping import escape_unprintable, one_line  # noqa: PLC0415  # start-up time
 
     head = [
         f"{action.channel}: {action.occasion}: {one_line(action.message.title)}",
@@ -187,7 +203,7 @@ def _lines(action: Action, rendered: Rendered | None, why: str) -> list[str]:
         f"  key   {action.key}",
     ]
     if rendered is None:
-        return [visible(line) for line in (*head, f"  cannot be shown: {one_line(why)}")]
+        return [escape_unprintable(line) for line in (*head, f"  cannot be shown: {one_line(why)}")]
     share = 100 * rendered.size // max(rendered.budget, 1)
     head += [
         f"  to    {rendered.method} {one_line(rendered.target)}",
@@ -195,4 +211,4 @@ def _lines(action: Action, rendered: Rendered | None, why: str) -> list[str]:
     ]
     head += [f"  omitted to fit the size limit: {', '.join(rendered.dropped)}"] if rendered.dropped else []
     body = [f"  | {line}" for line in rendered.body.splitlines()]
-    return [visible(line) for line in (*head, *body)]
+    return [escape_unprintable(line) for line in (*head, *body)]

@@ -1,4 +1,4 @@
-"""``notify send | flush | watch | test``: everything that reaches a channel."""
+"""The ``notify send``, ``flush``, ``watch`` and ``test`` commands, which deliver messages to channels."""
 
 from __future__ import annotations
 
@@ -19,25 +19,20 @@ from meshkit_chaos.cli.notify_channels import (
     entry_data,
 )
 from meshkit_chaos.cli.options import FORMAT, duration, json_text
-from meshkit_chaos.deliver.flush_outbox import build_test_action, earlier_rejections, empty, keep_records
-from meshkit_chaos.deliver.routes_file import RoutesFile, open_channel, read_routes
-from meshkit_chaos.deliver.triggers import (
-    by_decisions,
-    enqueue,
-    enqueue_notifications,
-    missing_nightly,
-)
 from meshkit_chaos.errors import UsageError
 from meshkit_chaos.gate.files import decision_in
 from meshkit_chaos.history.current_project import this_project
 from meshkit_chaos.history.opening import open_history
 from meshkit_chaos.input_files import POLICY
 from meshkit_chaos.logs import logger
+from meshkit_chaos.notify.flush_outbox import build_test_action, earlier_rejections, empty, keep_records
+from meshkit_chaos.notify.routes_file import RoutesFile, open_channel, read_routes
+from meshkit_chaos.notify.triggers import by_decisions, enqueue, enqueue_notifications, missing_nightly
 
 if TYPE_CHECKING:
-    from meshkit_chaos.deliver.action import Outcome
-    from meshkit_chaos.deliver.ingesting import Decided
-    from meshkit_chaos.history.index import History
+    from meshkit_chaos.history.repository import History
+    from meshkit_chaos.notify.delivery_types import SendOutcome
+    from meshkit_chaos.notify.result_ingestion import EnqueueResult
 
 
 @click.command("send", epilog="Example: meshkit-chaos notify send results --decision decision.json --routes chaos-notify.yaml")
@@ -79,15 +74,16 @@ def send_command(
         return max(_flushed(opened, ways, decided, wait=wait, form=form), UNDELIVERED if refused else 0)
 
 
-def _flushed(opened: History, ways: RoutesFile, decided: Decided, *, wait: str, lease: str = "3m", form: str) -> int:
-    from meshkit_chaos.deliver.outbox import Outbox  # noqa: PLC0415  # start-up time
+def _flushed(opened: History, ways: RoutesFile, decided: EnqueueResult, *, wait: str, lease: str = "3m", form: str) -> int:
+    """Send the pending messages and report the outcome. Return exit code 0 if all due ones were delivered, or else 2."""
+    from meshkit_chaos.notify.outbox import Outbox  # noqa: PLC0415  # start-up time
 
     for action in decided.new:
         logger.info(f"{action.channel}: {action.occasion}: {action.message.title}: {action.reason}")
     outbox = Outbox(opened.database)
     entries = empty(opened, ways, wait=duration(wait, option="--wait"), lease=duration(lease, option="--lease"))
     entries += earlier_rejections(outbox, decided.about, {one.delivery.action.key for one in entries})
-    now = opened.database.retry(outbox.instant) if entries else 0
+    now = opened.database.retry(outbox.current_time) if entries else 0
     if form == "json":
         click.echo(json_text([entry_data(one, now) for one in entries]))
     return ended(entries, now)
@@ -104,13 +100,13 @@ def flush_command(routes: Path, history: str, artifacts: str | None, wait: str, 
 
     Exits with code 2 if a message that was due has not been delivered.
     """
-    from meshkit_chaos.deliver.ingesting import Decided  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.notify.result_ingestion import EnqueueResult  # noqa: PLC0415  # start-up time
 
     for text, option in ((wait, "--wait"), (lease, "--lease")):
         duration(text, option=option)
     ways = read_routes(routes)
     with open_history(history, artifacts=artifacts, project=this_project(ways.routing.project)) as opened:
-        return _flushed(opened, ways, Decided(), wait=wait, lease=lease, form=form)
+        return _flushed(opened, ways, EnqueueResult(), wait=wait, lease=lease, form=form)
 
 
 @click.command("watch", epilog="Example: meshkit-chaos notify watch --policy chaos-gate.yaml")
@@ -137,7 +133,7 @@ def watch_command(policy: Path, routes: Path, history: str, artifacts: str | Non
     decide = missing_nightly(ways.routing, policy, say=logger.info)
     with open_history(history, artifacts=artifacts, make=True, project=this_project(ways.routing.project)) as opened:
         decided = enqueue(opened, decide)
-        keep_records(opened, decided.touched)
+        keep_records(opened, decided.changed_keys)
         return _flushed(opened, ways, decided, wait=wait, form=form)
 
 
@@ -149,8 +145,8 @@ def test_command(channel: str, routes: Path, form: str) -> int:
     """Send one test message to CHANNEL, and print the channel's response. In an issue tracker, this opens a ticket that you
     should close afterwards.
     """
-    from meshkit_chaos.deliver.action import Delivered  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.slo.codec import builtins  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.json_codec import to_plain_data  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.notify.delivery_types import Delivered  # noqa: PLC0415  # start-up time
 
     ways = read_routes(routes)
     names = [one.id for one in ways.routing.channels]
@@ -161,16 +157,17 @@ def test_command(channel: str, routes: Path, form: str) -> int:
         outcome = sender.send(build_test_action(ways, channel), ())
     finally:
         sender.close()
-    answer = {"channel": channel, "outcome": type(outcome).__name__.lower(), **builtins(outcome)}
+    answer = {"channel": channel, "outcome": type(outcome).__name__.lower(), **to_plain_data(outcome)}
     if form == "json":
-        click.echo(ways.secrets.redacted(json_text(answer)))
+        click.echo(ways.secrets.redact(json_text(answer)))
     else:
         logger.warning(_answer(channel, outcome))
     return 0 if isinstance(outcome, Delivered) else UNDELIVERED
 
 
-def _answer(channel: str, outcome: Outcome) -> str:
-    from meshkit_chaos.deliver.action import Again, Delivered, Refused, Unsure  # noqa: PLC0415  # start-up time
+def _answer(channel: str, outcome: SendOutcome) -> str:
+    """Describe, for the user, the outcome of sending a test message to a channel."""
+    from meshkit_chaos.notify.delivery_types import Delivered, MaybeDelivered, Rejected, RetryLater  # noqa: PLC0415  # start-up time
 
     match outcome:
         case Delivered(receipt=receipt):
@@ -179,9 +176,9 @@ def _answer(channel: str, outcome: Outcome) -> str:
                 "" if receipt.shown else "; check that the message is shown, because the channel's response does not confirm it"
             )
             return f"{channel}: {receipt.did}{where}{sure}"
-        case Refused(why=why, hint=hint):
+        case Rejected(why=why, hint=hint):
             return f"{channel}: rejected: {why}" + (f"\nhint: {hint}" if hint else "")
-        case Again(why=why):
+        case RetryLater(why=why):
             return f"{channel}: temporarily unavailable: {why}"
-        case Unsure(why=why):
+        case MaybeDelivered(why=why):
             return f"{channel}: delivery is uncertain: {why}"

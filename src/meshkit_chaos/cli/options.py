@@ -1,4 +1,4 @@
-"""Options that several commands share, and how values are given on a command line."""
+"""Options that several commands share, and the parsers of their values."""
 
 from __future__ import annotations
 
@@ -64,7 +64,10 @@ FORMAT = click.option(
 
 
 def pairs(values: Sequence[str], *, option: str) -> dict[str, str]:
-    """``KEY=VALUE`` texts as a dict. Raises UsageError for anything else, and for a key given twice with different values."""
+    """Parse ``KEY=VALUE`` arguments into a dict.
+
+    Raises UsageError for any other syntax, and for a key that is given twice with different values.
+    """
     found: dict[str, str] = {}
     for value in values:
         key, equals, text = value.partition("=")
@@ -77,22 +80,22 @@ def pairs(values: Sequence[str], *, option: str) -> dict[str, str]:
 
 
 def stored_subject(values: Sequence[str]) -> dict[str, str]:
-    """``--subject`` as it is stored: a git ref can move, so its hash is stored instead."""
+    """Parse the ``--subject`` labels for storage, replacing a git ref with its commit hash because a ref can move."""
     given = pairs(values, option="--subject")
     if given.keys().isdisjoint(("commit", "branch")):
         return given
-    from meshkit_chaos.gate.commits import pinned  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.gate.git_commits import pin_subject  # noqa: PLC0415  # start-up time
 
-    return pinned(given, Path())
+    return pin_subject(given, Path())
 
 
 def json_text(value: Any) -> str:
-    """Indented JSON for people and machines."""
+    """Format a value as indented JSON that is safe to print in a CI log."""
     return harmless_json(json.dumps(value, indent=2, ensure_ascii=False))
 
 
 def window(text: str | None, *, option: str) -> Duration:
-    """A duration of zero or more given on the command line; zero where none was. Raises UsageError."""
+    """Parse a duration option, which defaults to zero. Raises UsageError if it is invalid or negative."""
     found = duration(text or "0s", option=option)
     if found < Duration(0):
         raise UsageError(f"{option} {text} is negative; expected a duration such as 10s")
@@ -100,7 +103,7 @@ def window(text: str | None, *, option: str) -> Duration:
 
 
 def duration(text: str, *, option: str) -> Duration:
-    """A duration given on the command line. Raises UsageError."""
+    """Parse the duration given for a command-line option. Raises UsageError if it is invalid."""
     try:
         return Duration.parse(text)
     except ValueError as error:

@@ -11,15 +11,15 @@ import click
 from meshkit_chaos.execution.reports import ReportedResults
 from meshkit_chaos.judge.exit_code import exit_code
 from meshkit_chaos.logs import logger
-from meshkit_chaos.report.jsondoc import verdict_json
+from meshkit_chaos.report.verdict_json import encode_verdict
 
 
 def show(reported: ReportedResults, *, form: str) -> int:
-    """Print the verdict (data, on stdout) and give the exit code, which stands whether anybody reads to the end or not."""
+    """Print the verdict on stdout and return its exit code, even if stdout is closed before the output ends."""
     width = shutil.get_terminal_size((100, 24)).columns
     results, table = reported.results, reported.table(colour=coloured(), width=width)
     try:
-        click.echo(verdict_json(results.verdict) if form == "json" else table, nl=False)
+        click.echo(encode_verdict(results.verdict) if form == "json" else table, nl=False)
     except OSError as error:
         os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
         if not isinstance(error, BrokenPipeError):
@@ -28,5 +28,5 @@ def show(reported: ReportedResults, *, form: str) -> int:
 
 
 def coloured() -> bool:
-    """Colour only for people at a terminal who did not say no."""
+    """Return whether stdout is a terminal that supports colour, and NO_COLOR is not set."""
     return sys.stdout.isatty() and not os.environ.get("NO_COLOR") and os.environ.get("TERM") != "dumb"

@@ -1,4 +1,4 @@
-"""``pipelines``: write CI definitions, check a user's own, publish a verdict where CI shows it."""
+"""The ``pipelines`` commands, which generate and check CI pipelines, publish verdicts and read approvals."""
 
 from __future__ import annotations
 
@@ -14,10 +14,10 @@ from meshkit_chaos.cli.app import USAGE
 from meshkit_chaos.cli.groups import CommandGroup
 from meshkit_chaos.cli.options import FORMAT, json_text
 from meshkit_chaos.errors import DocumentError, Problem, UsageError
-from meshkit_chaos.judge.phrases import counted
 from meshkit_chaos.logs import logger
 from meshkit_chaos.pipelines.platforms.table import PLATFORMS
 from meshkit_chaos.pipelines.settings import PipelineSettings, checked
+from meshkit_chaos.text_formatting import format_count
 
 FOUND, NOTHING_CHECKED = 1, 2
 _USUAL: Final = (
@@ -182,13 +182,13 @@ def init_command(platform: str, folder: Path, force: bool, form: str, **given: o
 
     If a file already exists and you do not pass --force, the command names the file, writes nothing and exits with code 4.
     """
-    from meshkit_chaos.pipelines.setup.notes import notes  # noqa: PLC0415  # only here
-    from meshkit_chaos.pipelines.writing import definitions  # noqa: PLC0415  # templates are only needed here
+    from meshkit_chaos.pipelines.setup.notes import notes  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.pipelines.writing import definitions  # noqa: PLC0415  # start-up time
 
     ci = PLATFORMS[platform]
     if given["pages"] and ci.no_pages_hint:
         raise UsageError(f"--pages is not supported on {ci.title}", hint=ci.no_pages_hint)
-    if len(given["runs_on"]) > 1 and ci.single_runner_hint:  # type: ignore[arg-type]  # click made a tuple
+    if len(given["runs_on"]) > 1 and ci.single_runner_hint:  # type: ignore[arg-type]  # click passes a tuple
         raise UsageError("--runs-on was given more than once", hint=ci.single_runner_hint)
     settings = _settings(platform, folder, given)
     texts = definitions(platform, settings)
@@ -206,9 +206,12 @@ def init_command(platform: str, folder: Path, force: bool, form: str, **given: o
 
 
 def _settings(platform: str, folder: Path, given: dict[str, object]) -> PipelineSettings:
-    """The settings of a command line, and that line itself, so that the files can be written again."""
-    from meshkit_chaos.pipelines.setup.clusters import settings_of_matrix  # noqa: PLC0415  # only here
-    from meshkit_chaos.pipelines.setup.secrets import secrets_of_routes, secrets_of_runs  # noqa: PLC0415  # only here
+    """Build the pipeline settings from the options of ``pipelines init``.
+
+    The settings include the command line itself, so that the files can be regenerated.
+    """
+    from meshkit_chaos.pipelines.setup.clusters import settings_of_matrix  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.pipelines.setup.secrets import secrets_of_routes, secrets_of_runs  # noqa: PLC0415  # start-up time
 
     words = ["meshkit-chaos", "pipelines", "init", platform]
     for parameter in init_command.params:
@@ -228,12 +231,13 @@ def _settings(platform: str, folder: Path, given: dict[str, object]) -> Pipeline
             )
         given |= settings_of_matrix(folder, matrix, platform)
     else:
-        places = tuple(folder / name for name in given["environments"])  # type: ignore[attr-defined]  # click made a tuple
+        places = tuple(folder / name for name in given["environments"])  # type: ignore[attr-defined]  # click passes a tuple
         given["run_secrets"] = secrets_of_runs(places, platform)
-    return checked(PipelineSettings(command=shlex.join(words), **given))  # type: ignore[arg-type]  # click made them
+    return checked(PipelineSettings(command=shlex.join(words), **given))  # type: ignore[arg-type]  # click checked the types
 
 
 def _write(path: Path, text: str) -> None:
+    """Write a text file, creating its parent directories. Raises UsageError on failure."""
     try:
         path.parent.mkdir(parents=True, exist_ok=True)
         path.write_text(text, encoding="utf-8", newline="\n")
@@ -258,11 +262,11 @@ def check_command(paths: tuple[Path, ...], form: str) -> int:
     Exits with code 0 if nothing was found, 1 if there are findings, 2 if no file calls meshkit-chaos, and 4 if a file cannot be
     read.
     """
-    from meshkit_chaos.pipelines.definition import Definition  # noqa: PLC0415  # only here
-    from meshkit_chaos.pipelines.false_greens import false_greens, runs_chaos  # noqa: PLC0415  # only here
-    from meshkit_chaos.pipelines.job_roles import linked  # noqa: PLC0415  # only here
-    from meshkit_chaos.pipelines.parsing import read_definition  # noqa: PLC0415  # only here
-    from meshkit_chaos.scenario.render import github_annotations, render_problems  # noqa: PLC0415  # only here
+    from meshkit_chaos.config.problem_formatting import github_annotations, render_problems  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.pipelines.definition import Definition  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.pipelines.false_greens import false_greens, runs_chaos  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.pipelines.job_roles import linked  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.pipelines.parsing import read_definition  # noqa: PLC0415  # start-up time
 
     read: list[Definition] = []
     problems: list[Problem] = []
@@ -288,7 +292,8 @@ def check_command(paths: tuple[Path, ...], form: str) -> int:
         case _:
             click.echo(render_problems(problems, sources), nl=False)
     logger.info(
-        f"{counted(len(sources), 'file')} read, {used} calling meshkit-chaos; {counted(len(problems), 'problem')} found"
+        f"{format_count(len(sources), 'file')} read, {used} calling meshkit-chaos; {format_count(len(problems), 'problem')} "
+        "found"
     )
     if unreadable:
         return USAGE
@@ -301,6 +306,7 @@ def check_command(paths: tuple[Path, ...], form: str) -> int:
 
 
 def _files(paths: tuple[Path, ...]) -> list[Path]:
+    """Expand files and directories into pipeline YAML files. Without paths, search the standard CI locations."""
     if not paths:
         return sorted({path for pattern in _USUAL for path in Path().glob(pattern)})
     found: list[Path] = []
@@ -310,6 +316,7 @@ def _files(paths: tuple[Path, ...]) -> list[Path]:
 
 
 def _bytes(path: Path) -> bytes:
+    """Return the content of a file. Raises UsageError if it cannot be read."""
     try:
         return path.read_bytes()
     except OSError as error:
@@ -329,11 +336,11 @@ def publish_command(out: Path, to: str) -> int:
 
     Like `report`, the command exits with code 0 only if every scenario passed.
     """
-    from meshkit_chaos.campaign.results import read_results  # noqa: PLC0415  # only here
-    from meshkit_chaos.execution.reports import write_documents  # noqa: PLC0415  # only here
-    from meshkit_chaos.judge.exit_code import exit_code  # noqa: PLC0415  # only here
-    from meshkit_chaos.pipelines.announcing import announcements  # noqa: PLC0415  # only here
-    from meshkit_chaos.pipelines.leaked_secrets import withhold  # noqa: PLC0415  # only here
+    from meshkit_chaos.campaign.results import read_results  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.execution.reports import write_documents  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.judge.exit_code import exit_code  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.pipelines.announcing import announcements  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.pipelines.leaked_secrets import withhold  # noqa: PLC0415  # start-up time
 
     results = read_results(out)
     for sentence in withhold(out, results):
@@ -388,7 +395,7 @@ def approval_id_command(file: Path, stage: str) -> int:
 
     Exits with code 2 unless the stage waited for exactly one approval.
     """
-    from meshkit_chaos.pipelines.approvals import approval_id  # noqa: PLC0415  # only here
+    from meshkit_chaos.pipelines.approvals import approval_id  # noqa: PLC0415  # start-up time
 
     click.echo(approval_id(_bytes(file), stage=stage))
     return 0

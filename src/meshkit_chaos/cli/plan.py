@@ -1,4 +1,4 @@
-"""The command ``plan``: show what a run would do, without doing it."""
+"""The ``plan`` command, which shows what a run would do without doing it."""
 
 from __future__ import annotations
 
@@ -11,8 +11,8 @@ import click
 from meshkit_chaos.cli.options import ENVIRONMENT, FILE, FORMAT, SEED, TAGS, json_text
 from meshkit_chaos.errors import CannotRun
 from meshkit_chaos.execution.plan_inputs import load_for_plan
+from meshkit_chaos.json_codec import to_plain_data
 from meshkit_chaos.logs import logger
-from meshkit_chaos.slo.codec import builtins
 
 CANNOT_RUN: Final = 2
 
@@ -35,7 +35,7 @@ def plan_command(
     Exits with code 2 if a scenario cannot run.
     """
     from meshkit_chaos.campaign.selection import select  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.environments.kinds.driver import driver_of  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.environments.kinds.driver import load_driver  # noqa: PLC0415  # start-up time
     from meshkit_chaos.plan import capabilities_of, make_plan  # noqa: PLC0415  # start-up time
     from meshkit_chaos.report.plan_timeline import timeline  # noqa: PLC0415  # start-up time
 
@@ -47,13 +47,13 @@ def plan_command(
             plans.append(make_plan(scenario, described, capabilities_of(described), seed=seed or 0))
         except CannotRun as error:
             refusals.append(error.message)
-    driver = driver_of(described)
-    refusals += driver.obstacles(described) if plans else ()
-    refusals += dict.fromkeys(reason for plan in plans for reason in driver.lacking(plan))
-    for warning in driver.warnings(plans) if plans else ():
+    driver = load_driver(described)
+    refusals += driver.find_deployment_problems(described) if plans else ()
+    refusals += dict.fromkeys(reason for plan in plans for reason in driver.find_unsupported_faults(plan))
+    for warning in driver.find_plan_warnings(plans) if plans else ():
         logger.warning(f"warning: {warning}")
     if form == "json":
-        click.echo(json_text({"plans": [builtins(plan) for plan in plans], "cannot_run": refusals}))
+        click.echo(json_text({"plans": [to_plain_data(plan) for plan in plans], "cannot_run": refusals}))
     else:
         click.echo("\n\n".join(timeline(plan) for plan in plans))
         if plans and driver.local:
@@ -66,10 +66,10 @@ def plan_command(
 
 
 def _carried(members: int) -> str:
-    """Whether this machine is large enough for a mesh that is deployed on it, as far as one can tell before."""
-    from meshkit_chaos.measure.carrying import carries  # noqa: PLC0415  # start-up time
+    """Describe how many members this machine can probably handle, with a warning if ``member_count`` exceeds that."""
+    from meshkit_chaos.measure.machine_capacity import detect_capacity  # noqa: PLC0415  # start-up time
 
-    here = carries()
+    here = detect_capacity()
     much = (
         f"; with {members} members, delays of this machine may be mistaken for failures of your system"
         if members > here.members

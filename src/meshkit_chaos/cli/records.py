@@ -1,4 +1,4 @@
-"""``judge`` and ``report``: what can be done with runs that are already recorded."""
+"""The ``judge`` and ``report`` commands, which evaluate stored runs again and regenerate their reports."""
 
 from __future__ import annotations
 
@@ -15,11 +15,11 @@ from meshkit_chaos.errors import UsageError
 from meshkit_chaos.execution.reports import ReportedResults, report_results, rewrite_verdicts
 from meshkit_chaos.exit_status import note_results_directory
 from meshkit_chaos.input_files import load_alone
-from meshkit_chaos.journal.reading import read_record
+from meshkit_chaos.journal.record_reader import read_record
 from meshkit_chaos.judge.exit_code import exit_code
 from meshkit_chaos.judge.judge import judge
 from meshkit_chaos.judge.verdict import Verdict
-from meshkit_chaos.report.jsondoc import verdict_json
+from meshkit_chaos.report.verdict_json import encode_verdict
 from meshkit_chaos.scenario.model import ScenarioFile
 
 _PLACE = click.argument("place", metavar="RUN", type=click.Path(path_type=Path))
@@ -52,6 +52,11 @@ def judge_command(place: Path, file: Path | None, form: str) -> int:
 
 
 def _judge_run(place: Path, changed: ScenarioFile | None, form: str) -> int:
+    """Evaluate one stored run again, print its verdict, and return the exit code.
+
+    With ``what_if_file``, the thresholds come from that file, and a what-if verdict is not saved. Raises UsageError if the file
+    lacks the scenario or changes its steps.
+    """
     record = read_record(place)
     recorded = record.started.plan.scenario.id if record.started else ""
     scenario = next((item for item in changed.scenarios if item.id == recorded), None) if changed else None
@@ -65,11 +70,12 @@ def _judge_run(place: Path, changed: ScenarioFile | None, form: str) -> int:
     verdict = judge(record, scenario=scenario)
     if not verdict.what_if:
         write_verdict(place, verdict)
-    click.echo(verdict_json(verdict) if form == "json" else _told(verdict), nl=form != "json")
+    click.echo(encode_verdict(verdict) if form == "json" else _told(verdict), nl=form != "json")
     return exit_code(verdict)
 
 
 def _told(verdict: Verdict) -> str:
+    """Format a run's verdict and findings as text."""
     what_if = " (what-if: evaluated with different thresholds)" if verdict.what_if else ""
     lines = [f"{verdict.scenario}: {verdict.verdict}{what_if}; {verdict.outcome}, environment {verdict.environment}"]
     for finding in verdict.findings:

@@ -1,4 +1,4 @@
-"""``recover``: undo what crashed runs left, with whatever is still there of them: record, registration, or the mesh alone."""
+"""The ``recover`` command, which rolls back the faults that crashed runs left behind."""
 
 from __future__ import annotations
 

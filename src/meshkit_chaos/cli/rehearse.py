@@ -1,4 +1,4 @@
-"""``test``: scenarios against worlds in virtual time and against recorded runs, with the verdicts that are expected."""
+"""The ``test`` command, which checks the verdicts of scenarios against simulated systems and recorded runs."""
 
 from __future__ import annotations
 
@@ -34,21 +34,22 @@ def test_command(files: tuple[Path, ...], strict: bool, junit: Path | None, form
 
     Exits with code 0 if every test has the expected result, 1 if one does not, and 4 if a file is invalid.
     """
-    from meshkit_chaos.report.rehearsal import rehearsal_json, rehearsal_junit, rehearsal_text  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.report.scenario_test_results import format_test_results, results_to_json, results_to_junit  # noqa: PLC0415  # start-up time
 
     loaded = [load_test_document(file) for file in files or (Path(TESTS),)]
     rehearsals = tuple(run_test_file(document, strict=strict) for document in loaded)
     if junit is not None:
-        _write(junit, rehearsal_junit(rehearsals))
+        _write(junit, results_to_junit(rehearsals))
     if form == "json":
-        shown = [rehearsal_json(rehearsal) for rehearsal in rehearsals]
+        shown = [results_to_json(rehearsal) for rehearsal in rehearsals]
         click.echo(json_text(shown[0] if len(shown) == 1 else shown))
     else:
-        click.echo("\n".join(rehearsal_text(rehearsal) for rehearsal in rehearsals), nl=False)
+        click.echo("\n".join(format_test_results(rehearsal) for rehearsal in rehearsals), nl=False)
     return 0 if all(rehearsal.ok for rehearsal in rehearsals) else NOT_AS_EXPECTED
 
 
 def _write(path: Path, data: bytes) -> None:
+    """Write the JUnit report to ``path``. Raises UsageError on failure."""
     try:
         path.write_bytes(data)
     except OSError as error:

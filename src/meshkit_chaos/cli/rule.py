@@ -1,4 +1,4 @@
-"""``rule``: why lint says what it says."""
+"""The ``rule`` command, which lists and explains lint rules."""
 
 from __future__ import annotations
 
@@ -8,9 +8,9 @@ import click
 from msgspec import structs
 
 from meshkit_chaos.cli.options import FORMAT, json_text
+from meshkit_chaos.config.lint_rule import Rule
+from meshkit_chaos.config.lint_rules import RULES
 from meshkit_chaos.errors import UsageError
-from meshkit_chaos.scenario.rule import Rule
-from meshkit_chaos.scenario.rules import RULES
 
 _WIDTH = 100
 
@@ -33,7 +33,8 @@ def rule_command(wanted: str | None, form: str) -> int:
 
 
 def _rule(wanted: str) -> Rule:
-    from meshkit_chaos.scenario.near_names import close_names  # noqa: PLC0415  # only for a mistake
+    """Return the lint rule with this id or name. Raises UsageError, with a suggestion, if there is none."""
+    from meshkit_chaos.config.name_suggestions import close_names  # noqa: PLC0415  # only needed for an unknown rule
 
     by_name = {rule.name: rule for rule in RULES.values()}
     found = RULES.get(wanted.upper()) or by_name.get(wanted.lower())
@@ -45,6 +46,7 @@ def _rule(wanted: str) -> Rule:
 
 
 def _told(rule: Rule) -> str:
+    """Format a lint rule as text, with its rationale, a bad example and a good example."""
     reason = textwrap.fill(rule.reason, width=_WIDTH, break_on_hyphens=False)
     return (
         f"{rule.id} {rule.name} ({rule.severity})\n\n{reason}\n\n"

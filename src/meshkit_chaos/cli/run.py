@@ -1,4 +1,4 @@
-"""``run``: select, deploy, break, measure, judge, report."""
+"""The ``run`` command, which runs the selected scenarios, evaluates them and writes the reports."""
 
 from __future__ import annotations
 

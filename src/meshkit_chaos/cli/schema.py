@@ -1,4 +1,4 @@
-"""The command ``schema``: print the JSON Schema of a file type."""
+"""The ``schema`` command, which prints the JSON Schema of a file type."""
 
 from __future__ import annotations
 
@@ -28,12 +28,13 @@ def schema_command(document: str) -> int:
 
 
 def _schema(document: str) -> dict[str, Any]:
+    """Return the JSON Schema of a file type, such as "scenarios" or "verdict"."""
     if document == "verdict":
-        from meshkit_chaos.report.jsondoc import verdict_schema  # noqa: PLC0415  # only asked for here
+        from meshkit_chaos.report.verdict_json import verdict_schema  # noqa: PLC0415  # start-up time
 
         return verdict_schema()
     if document == "decision":
-        from meshkit_chaos.report.gate_json import decision_schema  # noqa: PLC0415  # only asked for here
+        from meshkit_chaos.report.gate_json import decision_schema  # noqa: PLC0415  # start-up time
 
         return decision_schema()
     if document in ("gate", "overrides"):
@@ -41,7 +42,7 @@ def _schema(document: str) -> dict[str, Any]:
 
         return gate_schema(cast("GateDocument", document))
     if document == "notify":
-        from meshkit_chaos.deliver.schema import notify_schema  # noqa: PLC0415  # imports pydantic's schema writer
+        from meshkit_chaos.notify.routes_schema import notify_schema  # noqa: PLC0415  # imports pydantic's schema writer
 
         return notify_schema()
     from meshkit_chaos.scenario.schema import json_schema  # noqa: PLC0415  # imports pydantic's schema writer

@@ -1,4 +1,4 @@
-"""``shrink``: a run that failed becomes the smallest scenario that still fails, with how often it does."""
+"""The ``shrink`` command, which reduces a failed run to the smallest scenario that still fails."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from meshkit_chaos.execution.shrink_search import (
     shrink_run,
 )
 from meshkit_chaos.logs import logger
-from meshkit_chaos.run.signals import minded
+from meshkit_chaos.run.signals import latch_signals
 
 if TYPE_CHECKING:
     from meshkit_chaos.campaign.attempts import Attempts
@@ -111,15 +111,18 @@ def shrink_command(
         budget=None if budget is None else duration(budget, option="--budget"),
         resume=resume,
     )
-    with minded() as signals:
-        found, attempts = shrink_run(failed, options, stopped=signals.stopped)
+    with latch_signals() as signals:
+        found, attempts = shrink_run(failed, options, stopped=signals.stop_reason)
         return _conclude(found, failed, attempts, out, where=options.environment, form=form)
 
 
 def _conclude(found: Shrunk, failed: FailedRun, attempts: Attempts, out: Path, *, where: str, form: str) -> int:
-    """Write and print what was found, unless nothing was."""
+    """Write the reduced scenario to ``out``, print it, and return the exit code of ``shrink``.
+
+    If the failure could not be reproduced, only a warning is logged.
+    """
     from meshkit_chaos.campaign.sequential import interval  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.scenario.to_yaml import written_scenario  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.scenario.to_yaml import scenario_to_yaml  # noqa: PLC0415  # start-up time
 
     if found.stopped:
         logger.warning(f"the search stopped early: {found.stopped}")
@@ -133,8 +136,8 @@ def _conclude(found: Shrunk, failed: FailedRun, attempts: Attempts, out: Path, *
     named = where if Path(where).is_file() else None
     beside = os.path.relpath(named, out) if named is not None else None
     head = "".join(f"# {line}\n" for line in _remarks(found, failed))
-    (out / SMALLEST).write_text(head + written_scenario(found.scenario, environment=beside), encoding="utf-8")
-    text = head + written_scenario(found.scenario, environment=named)
+    (out / SMALLEST).write_text(head + scenario_to_yaml(found.scenario, environment=beside), encoding="utf-8")
+    text = head + scenario_to_yaml(found.scenario, environment=named)
     document = {
         "scenario": failed.scenario.id,
         "objective": failed.objective,
@@ -158,11 +161,12 @@ def _conclude(found: Shrunk, failed: FailedRun, attempts: Attempts, out: Path, *
 
 
 def _aimed(plan: Plan) -> str:
-    """When it strikes, where the seed alone does not say so."""
+    """Return the ``--moment`` argument that repeats the plan's injection offset, or "" if the seed determines it."""
     return f" --moment {plan.moment}" if plan.aimed else ""
 
 
 def _remarks(found: Shrunk, failed: FailedRun) -> list[str]:
+    """Return the comment lines that head the reduced scenario file: its failure rate, seed and simplifications."""
     from meshkit_chaos.campaign.sequential import rate_told  # noqa: PLC0415  # start-up time
 
     return [

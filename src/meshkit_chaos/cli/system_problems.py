@@ -1,7 +1,6 @@
-"""What the operating system refuses, told as what it is: the operator's to mend, with the place and what to do.
+"""Convert an unhandled ``OSError`` into an error message with the affected path and a hint for the user.
 
-Takes an ``OSError`` that nothing nearer to its cause has told; gives the error for the operator, or None for one that says
-nothing about this machine's files, disks and limits: that is a mistake of ours.
+An ``OSError`` that is unrelated to this machine's files, disks or resource limits is not converted, because it is a bug.
 """
 
 from __future__ import annotations
@@ -17,11 +16,11 @@ from meshkit_chaos.errors import CannotRun
 
 _FULL: Final = {errno.ENOSPC, errno.EDQUOT}
 _OF_THE_MACHINE: Final = {errno.EROFS, errno.EIO, errno.EMFILE, errno.ENFILE, errno.ENOMEM, errno.EAGAIN}
-"""Refusals that need no file's name to be the machine's."""
+"""The error codes that indicate a problem with the machine even if the error names no file."""
 
 
 def as_operators(error: OSError) -> CannotRun | None:
-    """Describe an operating system error that the user can fix. Returns None for any other error."""
+    """Convert an operating system error that the user can fix into CannotRun. Return None for any other error."""
     place = str(error.filename) if error.filename is not None else ""
     why = error.strerror or str(error)
     if isinstance(error, ssl.SSLError):
@@ -43,7 +42,7 @@ _TRACE: Final = "set MESHKIT_CHAOS_TRACEBACK=1 to see the operation that failed"
 
 
 def _hint(place: Path) -> str:
-    """Which setting moves it elsewhere."""
+    """Return a hint for an inaccessible path: the environment variable that relocates it, or to check permissions."""
     if place.is_relative_to(state_root().parent):
         return "choose a directory that you can write to: MESHKIT_CHAOS_STATE=/path"
     if place.is_relative_to(tempfile.gettempdir()):

@@ -17,6 +17,7 @@ class _StderrHandler(logging.Handler):
     """Prints each message on stderr. A closed pipe or terminal does not stop the command."""
 
     def emit(self, record: logging.LogRecord) -> None:
+        """Print the log record on stderr. If stderr is closed, discard this and all later output."""
         try:
             click.echo(("debug: " if record.levelno <= logging.DEBUG else "") + record.getMessage(), err=True)
         except OSError:
@@ -40,6 +41,7 @@ def logging_to_stderr() -> Iterator[None]:
 
 
 def _set_level(context: click.Context, option: click.Parameter, given: bool) -> None:
+    """Set the log level for ``--verbose`` or ``--quiet``, as a click callback. Using both is a usage error."""
     if not given:
         return
     if context.meta.setdefault(__name__, option.name) != option.name:

@@ -1,4 +1,4 @@
-"""``worst``: strike one scenario at many moments of its window, and more often where it hurts most."""
+"""The ``worst`` command, which searches for the injection offset that causes the longest recovery."""
 
 from __future__ import annotations
 
@@ -16,10 +16,10 @@ from meshkit_chaos.cli.outcome import show
 from meshkit_chaos.errors import UsageError
 from meshkit_chaos.execution.invocation import TargetOptions, chosen_seed
 from meshkit_chaos.execution.offset_search import search_worst_offset
-from meshkit_chaos.judge.phrases import say_moment
 from meshkit_chaos.judge.verdict import InvocationVerdict
 from meshkit_chaos.logs import logger
 from meshkit_chaos.slo import Duration
+from meshkit_chaos.text_formatting import format_injection_offset
 
 _RUNS: Final = 20
 _MOST: Final = 1000
@@ -79,6 +79,7 @@ def worst_command(
 
 
 def _budget(lasting: str | None) -> Duration | None:
+    """Parse ``--for``, the time limit of the search, if it was given. Raises UsageError unless it is above zero."""
     if lasting is None:
         return None
     if (found := window(lasting, option="--for")).ns:
@@ -87,12 +88,12 @@ def _budget(lasting: str | None) -> Duration | None:
 
 
 def _tell(said: InvocationVerdict, again: Sequence[str]) -> None:
-    """The worst moment, what was measured there, and how to strike there again."""
+    """Log the worst injection offset, the recovery time measured there, and the command that repeats it."""
     worst = worst_strike(said.runs)
     if worst is None:
         logger.warning("no run measured a recovery time, so there is no worst offset")
         return
     run, finding = worst
     moment = Duration(run.moment or 0)
-    logger.info(f"\nthe worst injection offset is {say_moment(moment.ns, run.spread or 0)}: {finding.sentence}")
+    logger.info(f"\nthe worst injection offset is {format_injection_offset(moment.ns, run.spread or 0)}: {finding.sentence}")
     logger.info(f"to repeat it: {shlex.join(['meshkit-chaos', *again, '--moment', str(moment)])}")

@@ -16,12 +16,12 @@ from typing import Any, Final
 
 from meshkit_chaos.environments.protocol import Environment
 from meshkit_chaos.faults import Aim, Fault, LeverCall, LeverName, ParameterValue, States
-from meshkit_chaos.run.undoing import differences
+from meshkit_chaos.json_codec import encode
+from meshkit_chaos.run.undo_and_verification import diff_fingerprints
 from meshkit_chaos.slo import Duration
-from meshkit_chaos.slo.codec import encode
 
-_LASTING: Final = Duration(60 * 10**9)
-_LOOK_EVERY_S: Final = 0.02
+_FAULT_DURATION: Final = Duration(60 * 10**9)
+_POLL_INTERVAL_S: Final = 0.02
 
 
 class Broken(AssertionError):
@@ -62,7 +62,7 @@ class Case:
             clients=self.clients,
             parameters=self.fault.completed(self.parameters),
             seed=1,
-            lasting=_LASTING,
+            lasting=_FAULT_DURATION,
         )
 
     async def until(self, environment: Environment, wrong: Callable[[States], str], rule: str) -> States:
@@ -70,17 +70,17 @@ class Case:
 
         On a timeout, raises Broken with the rule and the last problem.
         """
-        last, seen = "it was never observed", dict[str, Any]()
-        for _ in range(max(1, round(self.within_s / _LOOK_EVERY_S))):
-            seen = await environment.observe()
-            if not (last := wrong(seen)):
-                return seen
-            await asyncio.sleep(_LOOK_EVERY_S)
-        raise Broken(f"{rule}: {last}")
+        problem, states = "it was never observed", dict[str, Any]()
+        for _ in range(max(1, round(self.within_s / _POLL_INTERVAL_S))):
+            states = await environment.observe()
+            if not (problem := wrong(states)):
+                return states
+            await asyncio.sleep(_POLL_INTERVAL_S)
+        raise Broken(f"{rule}: {problem}")
 
     async def as_before(self, environment: Environment, before: States, rule: str) -> None:
         """Wait until every member's fingerprint matches ``before`` again. Raises Broken on a timeout."""
-        await self.until(environment, lambda now: "; ".join(differences(dict(before), dict(now))), rule)
+        await self.until(environment, lambda now: "; ".join(diff_fingerprints(dict(before), dict(now))), rule)
 
 
 @dataclass(frozen=True, slots=True)
@@ -102,6 +102,6 @@ async def undo_elsewhere(folder: Path, calls: tuple[LeverCall, ...]) -> None:
         stdout=asyncio.subprocess.DEVNULL,
         stderr=asyncio.subprocess.PIPE,
     )
-    _, said = await process.communicate(encode(calls))
+    _, stderr = await process.communicate(encode(calls))
     if process.returncode:
-        raise Broken(f"another process cannot run its actions: {said.decode(errors='replace').strip().splitlines()[-1:]}")
+        raise Broken(f"another process cannot run its actions: {stderr.decode(errors='replace').strip().splitlines()[-1:]}")

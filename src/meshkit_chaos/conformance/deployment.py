@@ -8,8 +8,8 @@ from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from pathlib import Path
 
 from meshkit_chaos.clock import SystemClock, ulid
-from meshkit_chaos.environments.kinds.driver import EnvironmentRequest, driver_of
-from meshkit_chaos.environments.permission import allowed, commands_of
+from meshkit_chaos.environments.command_allowlist import build_allowlist, environment_commands
+from meshkit_chaos.environments.kinds.driver import EnvironmentRequest, load_driver
 from meshkit_chaos.environments.protocol import Environment
 from meshkit_chaos.input_files import load_environment_alone
 
@@ -26,10 +26,10 @@ def deploying(file: Path) -> Callable[[], AbstractAsyncContextManager[Environmen
                 folder=Path(folder),
                 id=description.name,
                 marker=ulid(SystemClock()),
-                given={},
-                may_run=allowed(commands_of(description)),
+                variables={},
+                may_run=build_allowlist(environment_commands(description)),
             )
-            environment = driver_of(description).planned(request)
+            environment = load_driver(description).prepare_deployment(request)
             try:
                 await environment.deploy()
                 yield environment

@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Callable, Coroutine
 from typing import Any, Final
 
-from meshkit_chaos.conformance import environments as of_environments
-from meshkit_chaos.conformance import fault_kinds as of_faults
+from meshkit_chaos.conformance import environment_rules as of_environments
+from meshkit_chaos.conformance import fault_rules as of_faults
 from meshkit_chaos.conformance.case import Case, Check
 
-_Work = Callable[[Case], Coroutine[Any, Any, None]]
-_ENVIRONMENTS: Final[tuple[_Work, ...]] = (
+_Rule = Callable[[Case], Coroutine[Any, Any, None]]
+_ENVIRONMENT_RULES: Final[tuple[_Rule, ...]] = (
     of_environments.members_are_seen,
     of_environments.levers_act_and_are_undone,
     of_environments.undoing_nothing_does_nothing,
@@ -18,7 +18,7 @@ _ENVIRONMENTS: Final[tuple[_Work, ...]] = (
     of_environments.missing_levers_are_refused,
     of_environments.teardown_leaves_nothing,
 )
-_FAULTS: Final[tuple[_Work, ...]] = (
+_FAULT_RULES: Final[tuple[_Rule, ...]] = (
     of_faults.it_does_what_it_declares,
     of_faults.it_is_seen_to_bite,
     of_faults.twice_is_once,
@@ -28,10 +28,10 @@ _FAULTS: Final[tuple[_Work, ...]] = (
 
 def checks(case: Case) -> tuple[Check, ...]:
     """Return the conformance checks for the case's fault or, if it has none, for its environment."""
-    about = _ENVIRONMENTS if case.fault is None else _FAULTS
+    rules = _ENVIRONMENT_RULES if case.fault is None else _FAULT_RULES
     if case.elsewhere is not None:
-        about = (*about, of_environments.others_can_undo if case.fault is None else of_faults.others_can_undo_it)
-    return tuple(Check(work.__name__.replace("_", " "), work) for work in about)
+        rules = (*rules, of_environments.others_can_undo if case.fault is None else of_faults.others_can_undo_it)
+    return tuple(Check(work.__name__.replace("_", " "), work) for work in rules)
 
 
 def hold(check: Check, case: Case) -> None:

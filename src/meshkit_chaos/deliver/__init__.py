@@ -1,1 +1,1 @@
-"""Notifications: turn results into messages, store them in an outbox, and send each one once to its channel."""
+"""The former name of ``notify``. It remains for ``deliver.signing``, which webhook receivers import."""

@@ -1,8 +1,8 @@
-"""Who was told what in the nights of ``demo --history``: the real rules, outbox and channels, against receivers on loopback.
+"""Send the notifications of ``demo --history`` through the real routing, outbox and channels to loopback receivers.
 
-Takes the routes and a clock that is set by the nights; writes what was decided and what became of it into the history. The
-receivers check every signature. One of them is away for some minutes in one night, and in another one refuses what it is
-sent, so that there is something to see: it is told by its answers, and nothing else.
+The simulation sets the clock, and the messages and their outcomes are stored in the history. The receivers verify every
+signature. To make the demo interesting, they are unavailable for some minutes on one night, and one of them rejects messages on
+another night. The senders learn of this only from the HTTP responses.
 """
 
 from __future__ import annotations
@@ -16,28 +16,32 @@ from typing import TYPE_CHECKING, Final
 
 from meshkit_chaos.clock import ManualClock
 from meshkit_chaos.errors import CannotRun
-from meshkit_chaos.history.projects import MAIN
+from meshkit_chaos.history.project_identity import MAIN_AREA
 
 if TYPE_CHECKING:
     from sqlalchemy.engine import Connection
 
-    from meshkit_chaos.deliver.ingesting import Decide
-    from meshkit_chaos.deliver.sending import Sender
-    from meshkit_chaos.deliver.settings import Routing
-    from meshkit_chaos.deliver.worker import Courier
-    from meshkit_chaos.history.index import History
-    from meshkit_chaos.history.model import PastInvocation, PastScenario
-    from meshkit_chaos.measure.loopback import Answer, Request
+    from meshkit_chaos.history.data_model import PastInvocation, PastScenario
+    from meshkit_chaos.history.repository import History
+    from meshkit_chaos.measure.loopback_server import HttpResponse, Request
+    from meshkit_chaos.notify.outbox_workers import ChannelWorker
+    from meshkit_chaos.notify.result_ingestion import Decider
+    from meshkit_chaos.notify.sender_protocol import Sender
+    from meshkit_chaos.notify.settings import Routing
 
-_SECRET: Final = "only-for-this-demo"  # noqa: S105  # it guards nothing: both ends are this process
+_SECRET: Final = "only-for-this-demo"  # noqa: S105  # protects nothing: this process is both sender and receiver
 _AWAY: Final = 4
-"""So many requests are answered with 503 in the night in which the receiver is away."""
+"""The number of requests that are answered with 503 on the night of the receiver outage."""
 _PATIENCE_NS: Final = 3600 * 10**9
-"""For so long a night goes on with what does not arrive at once."""
+"""How long each night keeps retrying messages that are not delivered immediately."""
 
 
 class Receivers:
-    """Two receivers of webhooks. ``refuses``: the one on call wants nothing; ``away``: how many requests neither takes."""
+    """The demo's two webhook receivers, for the team and for the on-call engineer.
+
+    If ``refuses`` is set, the on-call receiver rejects all messages. ``away`` is the number of upcoming requests that fail with
+    503.
+    """
 
     def __init__(self, clock: ManualClock) -> None:
         self._clock = clock
@@ -46,14 +50,18 @@ class Receivers:
 
     @contextmanager
     def listening(self) -> Iterator[str]:
-        """The address, while they listen in a thread of their own."""
+        """Run the receivers in a background thread inside the block, and yield their base URL.
+
+        Raises CannotRun if they cannot listen on loopback.
+        """
         ready, over = threading.Event(), asyncio.Event()
         found: list[tuple[str, asyncio.AbstractEventLoop]] = []
 
         async def serve() -> None:
-            from meshkit_chaos.measure.loopback import serving  # noqa: PLC0415  # start-up time
+            """Serve webhook requests on loopback until the stop event is set."""
+            from meshkit_chaos.measure.loopback_server import serve_on_loopback  # noqa: PLC0415  # start-up time
 
-            async with serving(self._answer) as url:
+            async with serve_on_loopback(self._answer) as url:
                 found.append((url, asyncio.get_running_loop()))
                 ready.set()
                 await over.wait()
@@ -61,12 +69,13 @@ class Receivers:
         broke: list[OSError] = []
 
         def listen() -> None:
+            """Run the server's event loop in the current thread, and record any OSError."""
             try:
                 asyncio.run(serve())
             except OSError as error:
                 broke.append(error)
             finally:
-                ready.set()  # nobody waits for what broke
+                ready.set()  # unblock the caller even if the server failed
 
         thread = threading.Thread(target=listen, name="receivers", daemon=True)
         thread.start()
@@ -81,27 +90,29 @@ class Receivers:
             loop.call_soon_threadsafe(over.set)
             thread.join()
 
-    async def _answer(self, request: Request) -> Answer:
-        from meshkit_chaos.deliver.signing import HEADER, verified  # noqa: PLC0415  # start-up time
-        from meshkit_chaos.measure.loopback import Answer  # noqa: PLC0415  # start-up time
+    async def _answer(self, request: Request) -> HttpResponse:
+        """Respond to a webhook request: verify its signature, and then accept it or simulate an outage or a rejection."""
+        from meshkit_chaos.measure.loopback_server import HttpResponse  # noqa: PLC0415  # start-up time
+        from meshkit_chaos.notify.signing import HEADER, verified  # noqa: PLC0415  # start-up time
 
         header = request.headers.get(HEADER.lower(), "")
         if not verified(_SECRET, request.body, header, now_s=self._clock.wall_ns() // 10**9):
-            return Answer.of({"error": "the signature is invalid"}, status=401)
+            return HttpResponse.from_json({"error": "the signature is invalid"}, status=401)
         if self.away > 0:
             self.away -= 1
-            return Answer.of({"error": "down for maintenance"}, status=503, Retry_After="300")
+            return HttpResponse.from_json({"error": "down for maintenance"}, status=503, Retry_After="300")
         if self.refuses and request.path == "/on-call":
-            return Answer.of({"error": "this on-call schedule is empty"}, status=410)
-        return Answer.of({"taken": request.headers.get("idempotency-key", "")})
+            return HttpResponse.from_json({"error": "this on-call schedule is empty"}, status=410)
+        return HttpResponse.from_json({"taken": request.headers.get("idempotency-key", "")})
 
 
 class DemoTeller:
-    """Decides and delivers at the instant that the clock shows."""
+    """A notifier that queues and delivers the demo's messages at the time of the simulated clock."""
 
     def __init__(self, history: History, routes: Path, clock: ManualClock, receivers: Receivers, opened: ExitStack) -> None:
-        from meshkit_chaos.deliver.channels.sender_context import SenderContext  # noqa: PLC0415  # start-up time
-        from meshkit_chaos.measure.access import SourceSecrets  # noqa: PLC0415  # start-up time
+        """Load the routes file, start the receivers (``stack`` stops them), and open a sender for each channel."""
+        from meshkit_chaos.measure.server_access import SourceSecrets  # noqa: PLC0415  # start-up time
+        from meshkit_chaos.notify.channels.sender_context import SenderContext  # noqa: PLC0415  # start-up time
 
         self._history, self._clock, self._receivers = history, clock, receivers
         self.routing = _routing(routes)
@@ -111,42 +122,48 @@ class DemoTeller:
         self._senders: dict[str, Sender] = {one.id: one.open(around) for one in self.routing.channels}
 
     def now(self, _: object = None) -> int:
+        """Return the simulated wall-clock time in nanoseconds."""
         return self._clock.wall_ns()
 
     def take_in(self, results: Path) -> None:
-        """Results into the history, and what is to be told of them into its outbox, in one transaction."""
-        from meshkit_chaos.deliver.ingesting import decide_within  # noqa: PLC0415  # start-up time
-        from meshkit_chaos.deliver.triggers import by_results  # noqa: PLC0415  # start-up time
+        """Import a results directory into the history and queue its notifications, in one transaction."""
+        from meshkit_chaos.notify.result_ingestion import decide_and_enqueue  # noqa: PLC0415  # start-up time
+        from meshkit_chaos.notify.triggers import by_results  # noqa: PLC0415  # start-up time
 
         decide = by_results(self.routing)
 
         def within(connection: Connection, invocation: PastInvocation, scenarios: tuple[PastScenario, ...], _: object) -> None:
-            decide_within(connection, decide(invocation, scenarios), area=MAIN, about=invocation, now=self.now)
+            """Queue the notifications for an imported invocation, within the import's transaction."""
+            decide_and_enqueue(connection, decide(invocation, scenarios), area=MAIN_AREA, invocation=invocation, now=self.now)
 
-        self._history.add(results, within=within)
+        self._history.add(results, hook=within)
 
-    def tell(self, decide: Decide) -> None:
-        """Decide by what the history knows."""
-        from meshkit_chaos.deliver.ingesting import decide_within  # noqa: PLC0415  # start-up time
+    def tell(self, decide: Decider) -> None:
+        """Queue the notifications that ``decide`` selects, based on the current history."""
+        from meshkit_chaos.notify.result_ingestion import decide_and_enqueue  # noqa: PLC0415  # start-up time
 
         with self._history.database.writing() as connection:
-            decide_within(connection, decide, area=MAIN, now=self.now)
+            decide_and_enqueue(connection, decide, area=MAIN_AREA, now=self.now)
 
     def deliver(self, *, away: bool = False, refused: bool = False) -> None:
-        """Send what waits. What does not arrive within the hour waits for the next night."""
-        from meshkit_chaos.deliver.outbox import Outbox  # noqa: PLC0415  # start-up time
-        from meshkit_chaos.deliver.worker import Courier, Going, Heard  # noqa: PLC0415  # start-up time
+        """Send the pending messages. A message that is not delivered within an hour waits for the next night.
+
+        ``outage`` and ``rejected`` make the receivers simulate an outage or a rejection.
+        """
+        from meshkit_chaos.notify.outbox import Outbox  # noqa: PLC0415  # start-up time
+        from meshkit_chaos.notify.outbox_workers import ChannelWorker, RecordingObserver, WorkerOptions  # noqa: PLC0415  # start-up time
 
         self._receivers.away, self._receivers.refuses = _AWAY if away else 0, refused
-        outbox, heard = Outbox(self._history.database, now=self.now), Heard()
-        going = Going(chance=lambda: 0.5, worker="demo")
+        outbox, heard = Outbox(self._history.database, now=self.now), RecordingObserver()
+        going = WorkerOptions(rng=lambda: 0.5, worker="demo")
         for channel, sender in self._senders.items():
-            self._bring(Courier(channel, sender, outbox, going=going, watching=heard))
+            self._bring(ChannelWorker(channel, sender, outbox, options=going, observer=heard))
         for bug in heard.bugs:
             raise bug
 
-    def _bring(self, courier: Courier) -> None:
-        from meshkit_chaos.deliver.claiming import Wait  # noqa: PLC0415  # start-up time
+    def _bring(self, courier: ChannelWorker) -> None:
+        """Deliver one channel's messages, advancing the simulated clock until none remain or the retry period ends."""
+        from meshkit_chaos.notify.outbox_claims import Wait  # noqa: PLC0415  # start-up time
 
         until = self._clock.wall_ns() + _PATIENCE_NS
         while (step := courier.step()) is not None:
@@ -157,7 +174,8 @@ class DemoTeller:
 
 
 def _routing(routes: Path) -> Routing:
-    from meshkit_chaos.deliver.load import load_routing  # noqa: PLC0415  # start-up time
+    """Load the demo's bundled routes file."""
+    from meshkit_chaos.notify.routes_loader import load_routing  # noqa: PLC0415  # start-up time
 
     value = load_routing(routes.read_bytes(), path=routes.name).value
     assert value is not None, "our own file"

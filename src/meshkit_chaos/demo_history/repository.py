@@ -1,7 +1,7 @@
-"""The repository of ``demo --history``: policy, scenarios and overrides on a branch, read there as from a protected one.
+"""The git repository of ``demo --history``, whose main branch holds the policy, scenarios and overrides.
 
-Takes a folder with documents; gives a git repository of it, with the dates of the nights. Raises UsageError where git cannot be
-run or refuses: without a branch to read it from, the gate uses no override, and the demo makes no exception.
+The gate only applies overrides that it reads from a branch, and the demo is no exception. Commits carry the dates of the
+simulated nights. UsageError is raised if git is unavailable or fails.
 """
 
 from __future__ import annotations
@@ -43,34 +43,38 @@ overrides:
 
 
 class Repository:
-    """What the gate reads of it is what is on ``main`` at that moment."""
+    """The demo's git repository. The gate reads its policy and overrides from the current state of ``main``."""
 
     def __init__(self, folder: Path, *, at: int) -> None:
+        """Create a git repository in ``folder``, and commit its YAML files with the date ``at`` (wall-clock nanoseconds)."""
         self._folder = folder
         self._git("init", "--quiet", f"--initial-branch={BRANCH}", at=at)
         self._commit("What the mesh owes its users, and what a release needs", at=at)
 
     def policy(self) -> Policy:
+        """Read the gate policy from the main branch."""
         return read_policy(self._folder / "chaos-gate.yaml", BRANCH)
 
     def overrides(self) -> Overrides:
-        """None as long as nobody accepted anything."""
+        """Read the overrides from the main branch. The result is empty until an override has been committed."""
         from meshkit_chaos.gate.overrides import Overrides  # noqa: PLC0415  # start-up time
 
         there = (self._folder / OVERRIDES).exists()
         return read_file(self._folder / OVERRIDES, BRANCH) if there else Overrides()
 
     def accept(self, *, at: int) -> None:
-        """Somebody accepts a slower rebalancing of one build, and another one merges it."""
+        """Commit an override, dated ``at`` (wall-clock nanoseconds), that accepts the slower rebalancing of one build."""
         text = _OVERRIDE.format(commit=commit(ACCEPTED), created=iso(at)[:10], expires=iso(at + 14 * _DAY)[:10])
         (self._folder / OVERRIDES).write_text(text, encoding="utf-8")
         self._commit("Accept the slower rebalancing of one build (MESH-214)", at=at)
 
     def _commit(self, message: str, *, at: int) -> None:
+        """Commit all YAML files with the date ``at`` (wall-clock nanoseconds)."""
         self._git("add", "--", *sorted(path.name for path in self._folder.glob("*.yaml")), at=at)
         self._git("commit", "--quiet", "--no-verify", "--no-gpg-sign", "--message", message, at=at)
 
     def _git(self, *words: str, at: int) -> None:
+        """Run git in the repository with a fixed identity, the date ``at`` and no user configuration. Raises UsageError."""
         when = f"{at // 10**9} +0000"
         who = {"NAME": "demo", "EMAIL": "demo@localhost.invalid", "DATE": when}
         named = {f"GIT_{role}_{what}": value for role in ("AUTHOR", "COMMITTER") for what, value in who.items()}

@@ -1,9 +1,10 @@
-"""The nights of ``demo --history``: which build was tested when, and how the simulated mesh behaved in each run. Pure.
+"""The script of ``demo --history``: which build each night tests, and how the simulated system behaves in each run.
 
-Three regressions are planted, and the docs show how each is found: a step that stays within its limit, a creep that ends beyond
-it, and a scenario that now and then failed and then often does. Besides, as in life: flakes, nights without evidence, a night
-that began with a mesh out of order, nights that did not run, and a release branch that has none of the regressions. Every draw
-is decided by the night, the scenario and the repeat, so that every history is the same but for its dates and ids.
+The script contains three regressions, and the docs show how to find each: a sudden slowdown that stays within its limit, a
+gradual slowdown that exceeds it, and a rare failure that becomes frequent. It also contains flaky runs, nights without
+evidence, a night that starts with an unhealthy system, missing nights, and a release branch without the regressions. Every
+random value is determined by the night, the scenario and the repeat, so all generated histories are equal except for dates and
+ids.
 """
 
 from __future__ import annotations
@@ -13,30 +14,30 @@ from typing import Final
 
 from msgspec import Struct
 
-from meshkit_chaos.promql import labels_of
-from meshkit_chaos.scenario.world import Follows, World, WorldSeries, WorldWindow
+from meshkit_chaos.promql import make_labels
+from meshkit_chaos.scenario.simulated_world import HealthGauge, World, WorldSeries, WorldWindow
 from meshkit_chaos.slo import Duration
 
 NIGHTS: Final = 90
 MISSING: Final = frozenset({23, 24, 57, 79})
-"""The runner was down, and nothing ran."""
+"""The nights on which the CI runner was down and nothing ran."""
 RELEASED: Final = 45
 BRANCHED: Final = 60
-"""From these nights on main is version 1.1, and 1.2: then 1.1 is a branch of its own."""
+"""The night on which main becomes version 1.2, and 1.1 becomes a release branch."""
 RELEASE_NIGHTS: Final = (61, 65, 69, 73, 77, 81, 85, 88)
-"""When the release branch is tested, too."""
+"""The nights on which the release branch is also tested."""
 STEP, CREEP, OFTEN = 62, 50, 70
 """Leaders are replaced twice as late; rebalancing takes 3 % longer each night; the replica fails every other time."""
 ACCEPTED: Final = 84
-"""In this night somebody accepts the slower rebalancing for the build of the day."""
+"""The night whose build receives an override for its slower rebalancing."""
 BLIND: Final = {12: "death-is-gossiped", 39: "shards-find-owners", 66: "leader-paused"}
-"""Scrapes failed while it mattered."""
+"""The scenario whose scrapes fail during the fault, by night."""
 DOUBLED: Final = {31: "leader-killed"}
-"""Two members said that they led before anything was injected."""
+"""The scenario that starts with two leaders before any fault is injected, by night."""
 AWAY: Final = 85
-"""Who is told was away for some minutes."""
+"""The night on which the notification receivers are unavailable for some minutes."""
 REFUSED: Final = 79
-"""Who is on call wanted nothing."""
+"""The night on which the on-call receiver rejects its messages."""
 _SECOND: Final = 10**9
 _USUAL: Final = {
     "leader-killed": 1.2,
@@ -47,7 +48,7 @@ _USUAL: Final = {
     "replica-catches-up": 1.4,
 }
 _SERIES: Final = tuple(
-    WorldSeries(labels=labels_of(name, {}), value=Follows(good=good, bad=bad))
+    WorldSeries(labels=make_labels(name, {}), value=HealthGauge(good=good, bad=bad))
     for name, good, bad in (
         ("mesh_members_seen", 3.0, 2.0),
         ("mesh_shards_unowned", 0.0, 4.0),
@@ -58,7 +59,10 @@ _SERIES: Final = tuple(
 
 
 class Night(Struct, frozen=True, kw_only=True):
-    """One night of one branch. ``number`` from 0, the oldest; ``build``: the night whose code of main it is."""
+    """One simulated nightly run of one branch.
+
+    ``number`` counts from 0 for the oldest night. ``build`` is the number of the night whose main-branch code is tested.
+    """
 
     number: int
     build: int
@@ -68,22 +72,24 @@ class Night(Struct, frozen=True, kw_only=True):
 
     @property
     def name(self) -> str:
-        """Its results folder."""
+        """The name of this nightly run's results directory."""
         return f"{self.number:03}-{'main' if self.branch == 'main' else 'release'}"
 
     @property
     def subject(self) -> dict[str, str]:
+        """The labels that identify the build under test: its version, commit and branch."""
         return {"version": self.version, "commit": self.commit, "branch": self.branch}
 
 
 def nights(newest: int = NIGHTS) -> tuple[Night, ...]:
-    """Every night that ran among the newest ones, oldest first."""
+    """Return the nightly runs that took place in the last ``count`` nights, oldest first."""
     first = NIGHTS - newest
     ran = [night for number in range(first, NIGHTS) if number not in MISSING for night in _of(number)]
     return tuple(ran)
 
 
 def _of(number: int) -> tuple[Night, ...]:
+    """Return the runs of the night with this number: one for main, and on some nights one for the release branch."""
     version = "1.0" if number < RELEASED else "1.1" if number < BRANCHED else "1.2"
     main = Night(number=number, build=number, version=version, commit=commit(number))
     if number not in RELEASE_NIGHTS:
@@ -93,13 +99,13 @@ def _of(number: int) -> tuple[Night, ...]:
 
 
 def commit(number: int, branch: str = "main") -> str:
-    """The commit that was newest on a branch in a night."""
+    """Return the deterministic, made-up hash of a branch's newest commit on the night with this number."""
     told = f"night {number}" if branch == "main" else f"night {number} of {branch}"
     return hashlib.sha1(told.encode(), usedforsecurity=False).hexdigest()
 
 
 def world(night: Night, scenario: str, repeat: int) -> World:
-    """How the mesh behaves in one run: it is out of order for so long after the fault."""
+    """Return the simulated system's behaviour for one run, including how long it takes to recover from the fault."""
     draw = _draw(night, scenario, repeat)
     lasting = _USUAL[scenario] * (0.85 + 0.3 * draw)
     if scenario in ("leader-killed", "leader-paused") and night.build >= STEP:
@@ -120,11 +126,12 @@ def world(night: Night, scenario: str, repeat: int) -> World:
 
 
 def _fails(night: Night, repeat: int) -> bool:
+    """Return whether the flaky replica scenario fails in this run: 8% of runs at first, and 50% after its regression."""
     return _draw(night, "fails", repeat) < (0.5 if night.build >= OFTEN else 0.08)
 
 
 def _draw(night: Night, what: str, repeat: int) -> float:
-    """Between 0 and 1, decided by its arguments."""
+    """Return a pseudo-random number from 0 to 1 that depends only on the arguments."""
     where = "" if night.branch == "main" else f" {night.branch}"
     told = hashlib.sha256(f"{night.number} {what} {repeat}{where}".encode()).digest()
     return int.from_bytes(told[:8]) / 2**64

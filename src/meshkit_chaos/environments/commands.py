@@ -22,17 +22,17 @@ from pathlib import Path
 from typing import IO, Final
 
 from meshkit_chaos.clock import boot_id
-from meshkit_chaos.environments.processes import stat_of
-from meshkit_chaos.environments.reach import FROM_HERE, Reach
+from meshkit_chaos.environments.network_location import HOST_LOCATION, NetworkLocation
+from meshkit_chaos.environments.processes import read_process_stat
 from meshkit_chaos.environments.syscalls import memfd_create
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.slo import Duration
 
-_FIRST: Final = 4096
-_LAST: Final = 2000
-_GONE_WITHIN_S: Final = 2.0
-_WORDS_BYTES: Final = 64 * 1024
-_ENTRY: Final = """
+_HEAD_BYTES: Final = 4096
+_TAIL_BYTES: Final = 2000
+_KILL_TIMEOUT_S: Final = 2.0
+_OUTPUT_RESERVE_BYTES: Final = 64 * 1024
+_LAUNCHER_SCRIPT: Final = """
 import os, sys
 ledger, must, asker, program = sys.argv[1:5]
 with open("/proc/self/stat", "rb") as file:
@@ -57,11 +57,11 @@ class Ledger:
     """
 
     folder: Path
-    must: bool
+    required: bool
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Ended:
+class CommandResult:
     """The exit status and output of a finished command.
 
     ``status`` is negative for a signal. ``first_line`` is the first line of stdout, and ``tail`` describes the last output.
@@ -80,8 +80,8 @@ async def run_command(
     folder: Path,
     within: Duration,
     ledger: Ledger | None = None,
-    reach: Reach = FROM_HERE,
-) -> Ended:
+    reach: NetworkLocation = HOST_LOCATION,
+) -> CommandResult:
     """Run a command to completion. Raises EnvironmentProblem if it cannot be run or had to be killed on timeout.
 
     On cancellation, the command's last output is added to the exception as a note.
@@ -89,11 +89,11 @@ async def run_command(
     ``what`` names the command in messages. ``folder`` is the working directory and the base of relative program paths.
     ``reach`` is the network location in which the command runs.
     """
-    program = _find(argv[0], what=what, path=env.get("PATH", os.defpath), folder=folder)
-    start = (program, *argv[1:]) if ledger is None else _entered(program, argv, ledger, what=what)
-    with _room_for_words() as out, _room_for_words() as errors:  # its children could hold a pipe open
+    program = _require_program(argv[0], what=what, path=env.get("PATH", os.defpath), folder=folder)
+    start = (program, *argv[1:]) if ledger is None else _wrap_in_launcher(program, argv, ledger, what=what)
+    with _open_output_file() as out, _open_output_file() as errors:  # its children could hold a pipe open
         try:
-            async with reach.way_in() as way:
+            async with reach.launch_prefix() as way:
                 process = await asyncio.create_subprocess_exec(
                     *((*way.words, start[0]) if way.words else ()),
                     *start,
@@ -111,16 +111,18 @@ async def run_command(
             async with asyncio.timeout(within.seconds):
                 status = await process.wait()
         except TimeoutError:
-            raise EnvironmentProblem(f"{what} did not finish within {within} and was killed; {_words(out, errors)}") from None
+            raise EnvironmentProblem(
+                f"{what} did not finish within {within} and was killed; {_describe_last_output(out, errors)}"
+            ) from None
         except asyncio.CancelledError as error:
-            error.add_note(f"{what} was interrupted; {_words(out, errors)}")
+            error.add_note(f"{what} was interrupted; {_describe_last_output(out, errors)}")
             raise
         finally:
             if process.returncode is None:
-                await asyncio.shield(_end(process))
+                await asyncio.shield(_kill_process_group(process))
             if ledger is not None:
-                _forget(ledger.folder, process.pid)
-        return Ended(status=status, first_line=_first_line(out), tail=_words(out, errors))
+                _remove_ledger_entry(ledger.folder, process.pid)
+        return CommandResult(status=status, first_line=_first_line(out), tail=_describe_last_output(out, errors))
 
 
 def find_program(name: str, *, path: str, folder: Path) -> str | None:
@@ -132,7 +134,7 @@ def find_program(name: str, *, path: str, folder: Path) -> str | None:
     return str(Path(found).absolute()) if found is not None else None
 
 
-def _find(name: str, *, what: str, path: str, folder: Path) -> str:
+def _require_program(name: str, *, what: str, path: str, folder: Path) -> str:
     """Return the absolute path of an executable. Raises EnvironmentProblem if there is none."""
     found = find_program(name, path=path, folder=folder)
     if found is None:
@@ -141,7 +143,7 @@ def _find(name: str, *, what: str, path: str, folder: Path) -> str:
     return found
 
 
-async def _end(process: asyncio.subprocess.Process) -> None:
+async def _kill_process_group(process: asyncio.subprocess.Process) -> None:
     with contextlib.suppress(ProcessLookupError):
         os.killpg(process.pid, signal.SIGKILL)
     await process.wait()
@@ -149,33 +151,33 @@ async def _end(process: asyncio.subprocess.Process) -> None:
 
 def _first_line(out: IO[bytes]) -> str:
     out.seek(0)
-    lines = out.read(_FIRST).decode(errors="replace").splitlines()
+    lines = out.read(_HEAD_BYTES).decode(errors="replace").splitlines()
     return lines[0].strip() if lines else ""
 
 
-def _words(*files: IO[bytes]) -> str:
+def _describe_last_output(*files: IO[bytes]) -> str:
     """Describe the end of a command's output files, in the given order, for an error message."""
     parts = []
     for file in files:
-        file.seek(max(0, file.seek(0, os.SEEK_END) - _LAST))
+        file.seek(max(0, file.seek(0, os.SEEK_END) - _TAIL_BYTES))
         parts.append(file.read().decode(errors="replace").strip())
-    said = "\n".join(part for part in parts if part)
-    return f"last output: {said}" if said else "it printed nothing"
+    output = "\n".join(part for part in parts if part)
+    return f"last output: {output}" if output else "it printed nothing"
 
 
-def _room_for_words() -> IO[bytes]:
+def _open_output_file() -> IO[bytes]:
     """Open an anonymous file for a command's output, in memory if the disk has too little space."""
     try:
-        return _file_with_room()
+        return _open_temporary_file()
     except OSError:
         return os.fdopen(memfd_create("words"), "w+b")
 
 
-def _file_with_room() -> IO[bytes]:
+def _open_temporary_file() -> IO[bytes]:
     """Open an anonymous temporary file. Raises OSError if the disk has too little space for a command's output."""
     file = tempfile.TemporaryFile()  # noqa: SIM115  # the caller closes it
     try:
-        os.posix_fallocate(file.fileno(), 0, _WORDS_BYTES)
+        os.posix_fallocate(file.fileno(), 0, _OUTPUT_RESERVE_BYTES)
         file.truncate(0)
     except OSError:
         file.close()
@@ -183,58 +185,58 @@ def _file_with_room() -> IO[bytes]:
     return file
 
 
-def _place_in(folder: Path) -> Path:
+def _ledger_directory(folder: Path) -> Path:
     """Return the directory in which the commands of this boot are recorded. Pids of other boots are meaningless."""
     return folder / f"commands-{boot_id()}"
 
 
-def _entered(program: str, argv: tuple[str, ...], ledger: Ledger, *, what: str) -> tuple[str, ...]:
+def _wrap_in_launcher(program: str, argv: tuple[str, ...], ledger: Ledger, *, what: str) -> tuple[str, ...]:
     """Return an argument list that records the process in the ledger and then execs the command.
 
     Raises EnvironmentProblem if the record is required and its directory cannot be created.
     """
-    place = _place_in(ledger.folder)
+    directory = _ledger_directory(ledger.folder)
     try:
-        place.mkdir(parents=True, exist_ok=True, mode=0o700)
+        directory.mkdir(parents=True, exist_ok=True, mode=0o700)
     except OSError as error:
-        if not ledger.must:
+        if not ledger.required:
             return (program, *argv[1:])
         raise EnvironmentProblem(
-            f"{what} was not started, because it could not be recorded in {place}: {error.strerror}",
+            f"{what} was not started, because it could not be recorded in {directory}: {error.strerror}",
             hint="free some disk space there; crash recovery needs this record, so the fault was not injected",
         ) from error
-    must = "must" if ledger.must else ""
-    return (sys.executable, "-I", "-S", "-c", _ENTRY, str(place), must, str(os.getpid()), program, *argv)
+    must = "must" if ledger.required else ""
+    return (sys.executable, "-I", "-S", "-c", _LAUNCHER_SCRIPT, str(directory), must, str(os.getpid()), program, *argv)
 
 
-def _forget(folder: Path, pid: int) -> None:
-    for entry in _place_in(folder).glob(f"{pid}-*"):
+def _remove_ledger_entry(folder: Path, pid: int) -> None:
+    for entry in _ledger_directory(folder).glob(f"{pid}-*"):
         entry.unlink(missing_ok=True)
 
 
-async def end_left_commands(folder: Path) -> tuple[str, ...]:
+async def kill_orphaned_commands(folder: Path) -> tuple[str, ...]:
     """Kill the commands that a dead runner left running, with their process groups.
 
     Returns a message for each command that could not be stopped.
     """
-    left = []
-    place = _place_in(folder)
-    for entry in place.iterdir() if place.is_dir() else ():
+    problems = []
+    directory = _ledger_directory(folder)
+    for entry in directory.iterdir() if directory.is_dir() else ():
         pid, _, started = entry.name.partition("-")
         if not pid.isdecimal() or not started.isdecimal():
             continue
-        if await _ended(int(pid), int(started)):
+        if await _kill_and_wait(int(pid), int(started)):
             entry.unlink(missing_ok=True)
         else:
-            left.append(f"the command with pid {pid} could not be stopped")
-    return tuple(left)
+            problems.append(f"the command with pid {pid} could not be stopped")
+    return tuple(problems)
 
 
-async def _ended(pid: int, started: int) -> bool:
+async def _kill_and_wait(pid: int, started: int) -> bool:
     """Kill the process group of the process with this pid and start time, and return whether it ended in time."""
     waited = 0.0
-    while (stat := stat_of(pid)) is not None and stat[1] == started and stat[0] not in "ZXx":
-        if waited > _GONE_WITHIN_S:
+    while (stat := read_process_stat(pid)) is not None and stat[1] == started and stat[0] not in "ZXx":
+        if waited > _KILL_TIMEOUT_S:
             return False
         with contextlib.suppress(ProcessLookupError):
             os.killpg(pid, signal.SIGKILL)  # a session leader's pid is also its group id

@@ -29,7 +29,7 @@ DATA_PREFIX: Final = "meshkit-chaos-"
 _PROC: Final = Path("/proc")
 _DIGESTS: Final[dict[tuple[int, ...], str]] = {}
 """Cached file digests by device, inode, times and size. There is one entry per binary under test."""
-_SURELY_UNMARKED_NS: Final = 5 * 10**9
+_UNMARKED_GRACE_NS: Final = 5 * 10**9
 """A new process lacks its marker only between fork and exec."""
 _POLL_S: Final = 0.005
 
@@ -61,7 +61,7 @@ class MarkedProcess:
         return f"{self.pid}@{self.started}"
 
 
-def _read(pid: int | str, name: str) -> bytes:
+def _read_proc_file(pid: int | str, name: str) -> bytes:
     """Read ``/proc/<pid>/<name>``.
 
     This runs for every process several times a second, and a file object would double the cost.
@@ -69,24 +69,24 @@ def _read(pid: int | str, name: str) -> bytes:
     descriptor = os.open(f"/proc/{pid}/{name}", os.O_RDONLY)
     try:
         data = b""
-        while piece := os.read(descriptor, 65_536):
-            data += piece
+        while chunk := os.read(descriptor, 65_536):
+            data += chunk
         return data
     finally:
         os.close(descriptor)
 
 
-def stat_of(pid: int) -> tuple[str, int] | None:
+def read_process_stat(pid: int) -> tuple[str, int] | None:
     """Return the state letter and start time of a process, or None if it does not exist."""
     try:
-        text = _read(pid, "stat").decode(errors="replace")
+        text = _read_proc_file(pid, "stat").decode(errors="replace")
     except OSError:
         return None
     fields = text.rpartition(")")[2].split()  # the command name may hold spaces and brackets
     return fields[0], int(fields[19])
 
 
-def parent_of(pid: int) -> int:
+def parent_pid(pid: int) -> int:
     """Return the pid of a process's current parent, or 0 if the process does not exist."""
     try:
         text = (_PROC / str(pid) / "stat").read_text(encoding="utf-8", errors="replace")
@@ -101,7 +101,7 @@ def find_marked(marker: str) -> tuple[MarkedProcess, ...]:
     A run calls this several times a second, so processes that have long been seen without the marker are not read again.
     """
     wanted, folder = f"{MARKER_VARIABLE}={marker}".encode(), f"{DATA_PREFIX}{marker}"
-    unmarked, now = _seen_unmarked(marker), SystemClock().monotonic_ns()
+    unmarked, now = _unmarked_cache(marker), SystemClock().monotonic_ns()
     with os.scandir(_PROC) as entries:  # a reused pid gets another inode
         present = {(entry.name, entry.inode()) for entry in entries if entry.name.isdecimal()}
     for gone in unmarked.keys() - present:
@@ -109,30 +109,30 @@ def find_marked(marker: str) -> tuple[MarkedProcess, ...]:
     found = []
     for process in present:
         since, last = unmarked.get(process, (now, now))
-        if last - since > _SURELY_UNMARKED_NS:
+        if last - since > _UNMARKED_GRACE_NS:
             continue
         name = process[0]
         try:
-            environ = _read(name, "environ")
+            environ = _read_proc_file(name, "environ")
         except ProcessLookupError:  # a kernel thread, or a process that has ended
             unmarked[process] = (since, now)
             continue
         except OSError:
             continue
         variables = environ.split(b"\0") if wanted in environ else []
-        member = _value(variables, MEMBER_VARIABLE) if wanted in variables else _by_its_log(name, folder)
+        member = _find_variable(variables, MEMBER_VARIABLE) if wanted in variables else _find_member_by_log(name, folder)
         if member is None:
             unmarked[process] = (since, now)
             continue
         unmarked.pop(process, None)
-        stat = stat_of(int(name))
+        stat = read_process_stat(int(name))
         if stat is not None:
             found.append(MarkedProcess(pid=int(name), started=stat[1], state=stat[0], member=member))
     return tuple(sorted((process for process in found if process.alive), key=lambda process: (process.started, process.pid)))
 
 
 @lru_cache(maxsize=16)
-def _seen_unmarked(marker: str) -> dict[tuple[str, int], tuple[int, int]]:
+def _unmarked_cache(marker: str) -> dict[tuple[str, int], tuple[int, int]]:
     """Return the cache of when each process was first and last seen without this marker, by pid and inode.
 
     The caller keeps the cache up to date.
@@ -141,7 +141,7 @@ def _seen_unmarked(marker: str) -> dict[tuple[str, int], tuple[int, int]]:
     return {}
 
 
-def _by_its_log(pid: str, folder: str) -> str | None:
+def _find_member_by_log(pid: str, folder: str) -> str | None:
     """Return the member whose log in the data directory ``folder`` is the process's stdout or stderr, or None."""
     for descriptor in ("1", "2"):
         try:
@@ -172,17 +172,17 @@ def find_hidden(members: Mapping[str, tuple[str, ...]], *, data: str, children: 
     found = []
     for name in os.listdir(_PROC):  # noqa: PTH208  # as above
         pid = int(name) if name.isdecimal() else 0
-        if not pid or not (_hides_its_marker(pid, data) if pid in children else _is_forbidden(pid)):
+        if not pid or not (_hides_its_marker(pid, data) if pid in children else _is_environ_forbidden(pid)):
             continue
-        words = words_of(pid)  # empty for an exiting process, which also denies access
-        member = words and (children.get(pid) or _member_by_words(pid, words, members, data))
-        stat = stat_of(pid)
+        argv = read_argv(pid)  # empty for an exiting process, which also denies access
+        member = argv and (children.get(pid) or _find_member_by_argv(pid, argv, members, data))
+        stat = read_process_stat(pid)
         if member and stat is not None:
             found.append(MarkedProcess(pid=pid, started=stat[1], state=stat[0], member=member))
     return tuple(process for process in found if process.alive)
 
 
-def _is_forbidden(pid: int) -> bool:
+def _is_environ_forbidden(pid: int) -> bool:
     """Return whether permission to read a process's environment is denied. False if the process is gone."""
     try:
         os.close(os.open(f"/proc/{pid}/environ", os.O_RDONLY))
@@ -201,10 +201,10 @@ def _hides_its_marker(pid: int, data: str) -> bool:
         return False
     if not variables or f"{MARKER_VARIABLE}=".encode() in variables:
         return False
-    return _by_its_log(str(pid), Path(data).name) is None
+    return _find_member_by_log(str(pid), Path(data).name) is None
 
 
-def words_of(pid: int) -> tuple[str, ...]:
+def read_argv(pid: int) -> tuple[str, ...]:
     """Return the arguments of a process, which every user may read, or an empty tuple if it is gone."""
     try:
         return tuple((_PROC / str(pid) / "cmdline").read_bytes().decode(errors="replace").split("\0")[:-1])
@@ -212,19 +212,19 @@ def words_of(pid: int) -> tuple[str, ...]:
         return ()
 
 
-def _member_by_words(pid: int, words: tuple[str, ...], members: Mapping[str, tuple[str, ...]], data: str) -> str:
+def _find_member_by_argv(pid: int, args: tuple[str, ...], members: Mapping[str, tuple[str, ...]], data: str) -> str:
     """Return the member whose start arguments match a process's ``args``, or an empty string.
 
     The process must also refer to the data directory ``data``, or have been started by this user.
     """
     for member, argv in members.items():
         # a script's interpreter precedes its own arguments
-        if argv and words[-len(argv) :] == argv and (any(data in word for word in words) or _works_for_us(pid)):
+        if argv and args[-len(argv) :] == argv and (any(data in arg for arg in args) or _is_started_by_this_user(pid)):
             return member
     return ""
 
 
-def _works_for_us(pid: int) -> bool:
+def _is_started_by_this_user(pid: int) -> bool:
     """Return whether the real user of a process is this user, whatever its effective user is."""
     try:
         lines = (_PROC / str(pid) / "status").read_text(encoding="utf-8", errors="replace").splitlines()
@@ -233,23 +233,23 @@ def _works_for_us(pid: int) -> bool:
     return any(line.startswith("Uid:") and line.split()[1] == str(os.getuid()) for line in lines)
 
 
-def _value(variables: list[bytes], name: str) -> str:
+def _find_variable(variables: list[bytes], name: str) -> str:
     """Return the value of a variable in a list of ``NAME=value`` entries, or an empty string."""
     start = f"{name}=".encode()
     return next((item[len(start) :].decode(errors="replace") for item in variables if item.startswith(start)), "")
 
 
-def send(process: MarkedProcess, number: signal.Signals) -> bool:
+def signal_process(process: MarkedProcess, signum: signal.Signals) -> bool:
     """Send a signal to exactly this process, and return False if it is gone. A reused pid is never signalled."""
     try:
         descriptor = pidfd_open(process.pid)
     except ProcessLookupError:
         return False
     try:
-        stat = stat_of(process.pid)  # read after pidfd_open, so both refer to the same process
+        stat = read_process_stat(process.pid)  # read after pidfd_open, so both refer to the same process
         if stat is None or stat[1] != process.started:
             return False
-        pidfd_send_signal(descriptor, number)
+        pidfd_send_signal(descriptor, signum)
     except ProcessLookupError:
         return False
     finally:
@@ -262,36 +262,36 @@ def kill_all(marker: str, *, within_s: float) -> tuple[MarkedProcess, ...]:
 
     Two scans are needed because a process that is between fork and exec during the first does not have the marker yet.
     """
-    clean_looks = 0
+    empty_scans = 0
     left: tuple[MarkedProcess, ...] = ()
     for _ in range(max(1, int(within_s / _POLL_S))):
-        _seen_unmarked(marker).clear()  # teardown relies on nothing that was seen earlier
+        _unmarked_cache(marker).clear()  # teardown relies on nothing that was seen earlier
         left = find_marked(marker)
         for process in left:
-            send(process, signal.SIGKILL)
-        clean_looks = 0 if left else clean_looks + 1
-        if clean_looks == 2:
+            signal_process(process, signal.SIGKILL)
+        empty_scans = 0 if left else empty_scans + 1
+        if empty_scans == 2:
             break
         time.sleep(_POLL_S if left else 4 * _POLL_S)
     return left
 
 
-def kill_these(found: Iterable[MarkedProcess], *, within_s: float) -> tuple[MarkedProcess, ...]:
+def kill_processes(targets: Iterable[MarkedProcess], *, within_s: float) -> tuple[MarkedProcess, ...]:
     """SIGKILL the given processes, and return the ones that survive ``within_s`` or that this user may not signal."""
-    left = tuple(found)
+    left = tuple(targets)
     for _ in range(max(1, int(within_s / _POLL_S))):
         for process in left:
             with contextlib.suppress(PermissionError):
-                send(process, signal.SIGKILL)
-        left = tuple(process for process in left if _is_there(process))
+                signal_process(process, signal.SIGKILL)
+        left = tuple(process for process in left if _is_alive(process))
         if not left:
             break
         time.sleep(_POLL_S)
     return left
 
 
-def _is_there(process: MarkedProcess) -> bool:
-    stat = stat_of(process.pid)
+def _is_alive(process: MarkedProcess) -> bool:
+    stat = read_process_stat(process.pid)
     return stat is not None and stat[1] == process.started and stat[0] not in "ZXx"
 
 
@@ -320,9 +320,9 @@ def configuration_digest(pid: int) -> str:
         return ""
 
 
-def obeyed(process: MarkedProcess, number: signal.Signals) -> bool:
+def signal_took_effect(process: MarkedProcess, signum: signal.Signals) -> bool:
     """Return whether a process is in the state that the signal should cause: stopped, continued or dead."""
-    match number:
+    match signum:
         case signal.SIGSTOP:
             return process.stopped
         case signal.SIGCONT:

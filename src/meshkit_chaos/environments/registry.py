@@ -36,13 +36,13 @@ def environment_folder(environment_id: str) -> Path:
     return state_root() / environment_id
 
 
-def registered() -> tuple[str, ...]:
+def list_environment_ids() -> tuple[str, ...]:
     """Return the ids of all environments with saved state. A directory that has only a lock file is skipped."""
     root = state_root()
     if not root.is_dir():
         return ()
-    return tuple(sorted(entry.name for entry in root.iterdir() if _ID.fullmatch(entry.name) and _is_known(entry)))
+    return tuple(sorted(entry.name for entry in root.iterdir() if _ID.fullmatch(entry.name) and _has_state_files(entry)))
 
 
-def _is_known(folder: Path) -> bool:
+def _has_state_files(folder: Path) -> bool:
     return any((folder / name).exists() for name in (STATE, QUARANTINE, OPEN_RUN))

@@ -5,19 +5,19 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable
 
-from meshkit_chaos.environments.draining import Ask
+from meshkit_chaos.environments.drain_request import RunCheck
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.scenario.environment import EnvironmentDescription
 from meshkit_chaos.slo import Check, Duration
 
 
 async def role_holders(
-    role: str, description: EnvironmentDescription, *, ask: Ask, timeout_of: Callable[[Check], Duration]
+    role: str, description: EnvironmentDescription, *, check_member: RunCheck, timeout_of: Callable[[Check], Duration]
 ) -> frozenset[str]:
     """Return the members that pass the check of a role. Raises EnvironmentProblem if the role is unknown."""
     check = description.roles.get(role)
     if check is None:
         raise EnvironmentProblem(f"environment {description.name} has no role {role!r}")
     names = [member.name for member in description.members]
-    results = await asyncio.gather(*(ask(name, check, timeout_of(check)) for name in names))
+    results = await asyncio.gather(*(check_member(name, check, timeout_of(check)) for name in names))
     return frozenset(name for name, result in zip(names, results, strict=True) if result.ok)

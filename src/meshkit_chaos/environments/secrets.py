@@ -23,14 +23,14 @@ from meshkit_chaos.errors import CannotRun, EnvironmentProblem
 from meshkit_chaos.scenario.environment import EnvironmentDescription, SecretSource
 from meshkit_chaos.text_files import single_value
 
-SHORTEST: Final = 6
-_LARGEST_FILE: Final = 64 * 1024
-_SHORTEST_LINE: Final = 12
+MIN_SECRET_LENGTH: Final = 6
+_MAX_FILE_BYTES: Final = 64 * 1024
+_MIN_LINE_LENGTH: Final = 12
 _REFERENCE: Final = re.compile(r"\$\{secret\.([A-Za-z_][A-Za-z0-9_]*)\}")
-_ESCAPE: Final = re.compile(r"%[0-9A-F]{2}")
+_PERCENT_ESCAPE: Final = re.compile(r"%[0-9A-F]{2}")
 
 
-def reference(name: str) -> str:
+def secret_reference(name: str) -> str:
     """Return the ``${secret.NAME}`` placeholder that state files and records contain instead of the value."""
     return f"${{secret.{name}}}"
 
@@ -48,28 +48,28 @@ class Secrets:
                 self._missing[name] = error
 
     @classmethod
-    def of(cls, description: EnvironmentDescription) -> Secrets:
+    def from_description(cls, description: EnvironmentDescription) -> Secrets:
         """Read the secrets that an environment declares, including the credentials of its metric source."""
-        return cls({**description.secrets, **_of_metrics(description)}, folder=Path(description.path).parent)
+        return cls({**description.secrets, **_metric_source_secrets(description)}, folder=Path(description.path).parent)
 
     def __repr__(self) -> str:
         return f"Secrets({', '.join((*self._values, *self._missing))})"
 
-    def refuse_missing(self) -> None:
+    def require_all(self) -> None:
         """Raise CannotRun if any secret could not be read, listing all of them. A run needs every secret."""
         if self._missing:
-            told = "; ".join(error.message for error in self._missing.values())
-            raise CannotRun(told, hint=next(iter(self._missing.values())).hint)
+            message = "; ".join(error.message for error in self._missing.values())
+            raise CannotRun(message, hint=next(iter(self._missing.values())).hint)
 
     def reveal(self, text: str) -> str:
         """Replace the secret references in a text with their values. Raises EnvironmentProblem if one is unreadable."""
 
-        def value(found: re.Match[str]) -> str:
-            if (missing := self._missing.get(found[1])) is not None:
+        def substitute(match: re.Match[str]) -> str:
+            if (missing := self._missing.get(match[1])) is not None:
                 raise EnvironmentProblem(missing.message, hint=missing.hint)
-            return self._values.get(found[1], found[0])
+            return self._values.get(match[1], match[0])
 
-        return _REFERENCE.sub(value, text)
+        return _REFERENCE.sub(substitute, text)
 
     def include(self, name: str, value: str) -> None:
         """Add a value that was read elsewhere, so that it is redacted too. Call this before ``redactor`` is first used."""
@@ -85,10 +85,12 @@ def read_secret(name: str, source: SecretSource, *, folder: Path) -> str:
 
     Raises CannotRun, whose message names the source but never contains the value.
     """
-    value = _of_variable(name, source.env) if source.env is not None else _of_file(name, folder / (source.file or ""))
-    if len(value) < SHORTEST:
+    value = (
+        _read_from_variable(name, source.env) if source.env is not None else _read_from_file(name, folder / (source.file or ""))
+    )
+    if len(value) < MIN_SECRET_LENGTH:
         raise CannotRun(
-            f"secret {name} has {len(value)} characters; expected at least {SHORTEST}",
+            f"secret {name} has {len(value)} characters; expected at least {MIN_SECRET_LENGTH}",
             hint="a shorter value cannot be distinguished from ordinary text, so it could not be redacted from results",
         )
     if "\0" in value:
@@ -96,7 +98,7 @@ def read_secret(name: str, source: SecretSource, *, folder: Path) -> str:
     return value
 
 
-def _of_variable(name: str, variable: str) -> str:
+def _read_from_variable(name: str, variable: str) -> str:
     value = os.environ.get(variable)
     if value is None:
         raise CannotRun(
@@ -105,36 +107,36 @@ def _of_variable(name: str, variable: str) -> str:
     return value
 
 
-def _of_file(name: str, path: Path) -> str:
+def _read_from_file(name: str, path: Path) -> str:
     try:
         with path.open("rb") as file:
-            data = file.read(_LARGEST_FILE + 1)
-        if len(data) > _LARGEST_FILE:
+            data = file.read(_MAX_FILE_BYTES + 1)
+        if len(data) > _MAX_FILE_BYTES:
             raise CannotRun(
-                f"secret {name}: {path} has more than {_LARGEST_FILE} bytes",
+                f"secret {name}: {path} has more than {_MAX_FILE_BYTES} bytes",
                 hint="check the path; the file must contain only the secret's value",
             )
         return single_value(data)
     except OSError as error:
-        said = f"secret {name}: {path} cannot be read: {error.strerror}"
-        raise CannotRun(said, hint="check the path and its permissions") from None
+        message = f"secret {name}: {path} cannot be read: {error.strerror}"
+        raise CannotRun(message, hint="check the path and its permissions") from None
     except UnicodeDecodeError:
         raise CannotRun(
             f"secret {name}: {path} is not text (UTF-8)", hint="check the path; the file must contain only the secret's value"
         ) from None
 
 
-def _of_metrics(description: EnvironmentDescription) -> dict[str, SecretSource]:
+def _metric_source_secrets(description: EnvironmentDescription) -> dict[str, SecretSource]:
     """Return the credentials of the external metric source, which must be redacted like all other secrets."""
     external = description.metrics.external if description.metrics is not None else None
     if external is None:
         return {}
     return {
-        name: SecretSource(env=found.env or None, file=found.file or None) for name, found in external.access.secrets.items()
+        name: SecretSource(env=source.env or None, file=source.file or None) for name, source in external.access.secrets.items()
     }
 
 
-def anchored(description: EnvironmentDescription) -> EnvironmentDescription:
+def with_absolute_paths(description: EnvironmentDescription) -> EnvironmentDescription:
     """Return the description with absolute paths, because state files are read from other working directories."""
     folder = Path(description.path).absolute().parent
     secrets = {
@@ -150,7 +152,7 @@ class Redactor:
     def __init__(self, values: Mapping[str, str]) -> None:
         names: dict[bytes, str] = {}
         for name, value in values.items():
-            for form in forms(value):
+            for form in secret_forms(value):
                 names.setdefault(form.encode(errors="surrogatepass"), name)
         self._names = names
         longest_first = sorted(names, key=lambda form: (-len(form), form))
@@ -165,7 +167,7 @@ class Redactor:
 
     def data(self, data: bytes) -> bytes:
         """Replace every secret value in ``data`` with ``[secret NAME]``."""
-        if self._pattern is None or not self.found_in(data):  # substring searches are much faster than the regex
+        if self._pattern is None or not self.find_secrets(data):  # substring searches are much faster than the regex
             return data
         return self._pattern.sub(lambda found: f"[secret {self._names[found[0]]}]".encode(), data)
 
@@ -175,33 +177,33 @@ class Redactor:
             return text
         return self.data(text.encode(errors="surrogatepass")).decode(errors="surrogatepass")
 
-    def found_in(self, data: bytes) -> tuple[str, ...]:
+    def find_secrets(self, data: bytes) -> tuple[str, ...]:
         """Return the sorted names of the secrets whose values occur in ``data``."""
         return tuple(sorted({name for form, name in self._names.items() if form in data}))
 
 
-HIDES_NOTHING: Final = Redactor({})
+NULL_REDACTOR: Final = Redactor({})
 
 
-def forms(value: str) -> frozenset[str]:
+def secret_forms(value: str) -> frozenset[str]:
     """Return the forms in which a secret may appear in output.
 
     These are the plain value, the escaped value (JSON, Python, HTML, URL), base64 at any alignment, and hexadecimal.
     """
-    return frozenset(form for form in _forms(value) if len(form) >= SHORTEST)
+    return frozenset(form for form in _iter_forms(value) if len(form) >= MIN_SECRET_LENGTH)
 
 
-def _forms(value: str) -> Iterator[str]:
+def _iter_forms(value: str) -> Iterator[str]:
     """Yield the escaped and encoded forms of a secret, and the escaped forms of each long line of a multi-line one."""
-    yield from _escaped(value)
-    yield from _encoded(value.encode(errors="surrogatepass"))
+    yield from _escaped_forms(value)
+    yield from _encoded_forms(value.encode(errors="surrogatepass"))
     if "\n" in value:  # output is often seen line by line
         for line in value.splitlines():
-            if len(line) >= _SHORTEST_LINE:
-                yield from _escaped(line)
+            if len(line) >= _MIN_LINE_LENGTH:
+                yield from _escaped_forms(line)
 
 
-def _escaped(value: str) -> Iterator[str]:
+def _escaped_forms(value: str) -> Iterator[str]:
     """Yield a value unchanged, and escaped for JSON, Python, HTML and URLs."""
     yield value
     yield json.dumps(value)[1:-1]
@@ -217,10 +219,10 @@ def _escaped(value: str) -> Iterator[str]:
         quote_plus(value, errors="replace"),
     ):
         yield quoted
-        yield _ESCAPE.sub(lambda found: found[0].lower(), quoted)
+        yield _PERCENT_ESCAPE.sub(lambda found: found[0].lower(), quoted)
 
 
-def _encoded(value: bytes) -> Iterator[str]:
+def _encoded_forms(value: bytes) -> Iterator[str]:
     """Yield a value in hexadecimal, and in base64 at each of the three alignments."""
     yield value.hex()
     yield value.hex().upper()

@@ -18,11 +18,11 @@ from typing import Final, TypeVar
 import msgspec
 from msgspec import Struct
 
+from meshkit_chaos.durable_files import make_folders, write_durably
 from meshkit_chaos.errors import CannotRun, EnvironmentBusy, EnvironmentProblem
-from meshkit_chaos.journal.binaries import BinaryFacts
-from meshkit_chaos.journal.durable import make_folders, write_durably
+from meshkit_chaos.journal.binary_facts import BinaryFacts
+from meshkit_chaos.json_codec import decode, encode_pretty
 from meshkit_chaos.scenario.environment import EnvironmentDescription
-from meshkit_chaos.slo.codec import decode, encode_pretty
 
 STATE: Final = "environment.json"
 LEASE: Final = "lease"
@@ -63,7 +63,7 @@ class MemberSpec(Struct, frozen=True, kw_only=True):
     user: str = ""
 
     @property
-    def of_mesh(self) -> bool:
+    def is_mesh_member(self) -> bool:
         """Whether this is a member of the system under test, and not a client or a dependency."""
         return not (self.client or self.dependency)
 
@@ -116,10 +116,10 @@ def save_state(folder: Path, state: EnvironmentState) -> None:
         make_folders(folder, mode=0o700)
         write_durably(folder / STATE, encode_pretty(state))
     except OSError as error:
-        raise _unwritable(folder, error) from error
+        raise _unwritable_state_error(folder, error) from error
 
 
-def _unwritable(folder: Path, error: OSError) -> CannotRun:
+def _unwritable_state_error(folder: Path, error: OSError) -> CannotRun:
     return CannotRun(
         f"cannot save the state of environment {folder.name} in {folder}: {error.strerror}",
         hint="free some disk space, or choose a directory that you can write to: MESHKIT_CHAOS_STATE=/path (for results, use "
@@ -135,15 +135,15 @@ def load_state(folder: Path) -> EnvironmentState | None:
     path = folder / STATE
     if not path.exists():
         return None
-    _refuse_foreign(folder)
-    _refuse_foreign(path)
+    _require_private_path(folder)
+    _require_private_path(path)
     try:
         return decode(path.read_bytes(), EnvironmentState)
     except (OSError, msgspec.MsgspecError, ValueError) as error:
         raise EnvironmentProblem(f"{path} cannot be read: {error}") from error
 
 
-def owned_state(folder: Path) -> EnvironmentState | None:
+def load_owned_state(folder: Path) -> EnvironmentState | None:
     """Load an environment's state, and check that it names this user as its owner and has a valid marker.
 
     Returns None if nothing was deployed. Raises EnvironmentProblem.
@@ -158,12 +158,12 @@ def owned_state(folder: Path) -> EnvironmentState | None:
     return state
 
 
-def _refuse_foreign(path: Path) -> None:
+def _require_private_path(path: Path) -> None:
     """Raise EnvironmentProblem if a path is a symbolic link, belongs to another user, or is writable by others."""
-    found = path.lstat()
-    if found.st_uid != os.getuid() or stat.S_ISLNK(found.st_mode) or found.st_mode & 0o022:
+    info = path.lstat()
+    if info.st_uid != os.getuid() or stat.S_ISLNK(info.st_mode) or info.st_mode & 0o022:
         raise EnvironmentProblem(
-            f"{path} can be written by another user (owner {found.st_uid}, mode {stat.filemode(found.st_mode)})",
+            f"{path} can be written by another user (owner {info.st_uid}, mode {stat.filemode(info.st_mode)})",
             hint="for safety, the path must belong to you, must not be a symbolic link, and must be writable only by you "
             "(chmod go-w)",
         )
@@ -175,8 +175,8 @@ def take_lease(folder: Path, *, holder: str) -> int:
     The lock lasts as long as any process keeps the descriptor open.
     """
     while True:
-        descriptor = _lock(folder)
-        if _stands_at(descriptor, folder / LEASE):
+        descriptor = _lock_lease_file(folder)
+        if _is_same_file(descriptor, folder / LEASE):
             break
         os.close(descriptor)  # `env down` removed the file between open and lock
     with contextlib.suppress(OSError):  # the holder's name is optional; only the lock matters
@@ -185,26 +185,26 @@ def take_lease(folder: Path, *, holder: str) -> int:
     return descriptor
 
 
-def _lock(folder: Path) -> int:
+def _lock_lease_file(folder: Path) -> int:
     """Open and lock the lease file without blocking, and return its descriptor. Raises EnvironmentBusy."""
     try:
         make_folders(folder, mode=0o700)
         descriptor = os.open(folder / LEASE, os.O_RDWR | os.O_CREAT, 0o600)
     except OSError as error:
-        raise _unwritable(folder, error) from error
+        raise _unwritable_state_error(folder, error) from error
     try:
         fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
     except BlockingIOError:
-        by = os.read(descriptor, 4096).decode(errors="replace").strip()
+        holder = os.read(descriptor, 4096).decode(errors="replace").strip()
         os.close(descriptor)
         raise EnvironmentBusy(
-            f"environment {folder.name} is in use by {by or 'another run'}",
+            f"environment {folder.name} is in use by {holder or 'another run'}",
             hint="wait until it has finished, for example with `run --wait 10m`",
         ) from None
     return descriptor
 
 
-def _stands_at(descriptor: int, path: Path) -> bool:
+def _is_same_file(descriptor: int, path: Path) -> bool:
     """Return whether ``path`` still refers to the file that is open as ``descriptor``."""
     try:
         return os.path.samestat(os.fstat(descriptor), path.stat())
@@ -213,7 +213,7 @@ def _stands_at(descriptor: int, path: Path) -> bool:
 
 
 @contextlib.contextmanager
-def leased(folder: Path, *, holder: str) -> Iterator[None]:
+def hold_lease(folder: Path, *, holder: str) -> Iterator[None]:
     """Lock an environment for the duration of a ``with`` block. Raises EnvironmentBusy."""
     descriptor = take_lease(folder, holder=holder)
     try:
@@ -228,29 +228,29 @@ def is_held(folder: Path, *, by: str) -> bool:
     An open run whose lease is free has crashed. ``by`` names the caller, which takes the lease briefly to test it.
     """
     try:
-        with leased(folder, holder=by):
+        with hold_lease(folder, holder=by):
             return False
     except EnvironmentBusy:
         return True
 
 
-def quarantine(folder: Path, why: Quarantine) -> None:
+def save_quarantine(folder: Path, reason: Quarantine) -> None:
     """Mark an environment as dirty, so that no run can use it until it is recovered."""
     make_folders(folder, mode=0o700)
-    write_durably(folder / QUARANTINE, encode_pretty(why))
+    write_durably(folder / QUARANTINE, encode_pretty(reason))
 
 
-def quarantined(folder: Path) -> Quarantine | None:
+def load_quarantine(folder: Path) -> Quarantine | None:
     """Return why an environment is dirty, or None if it is clean. An unreadable quarantine file counts as dirty."""
     unreadable = Quarantine(run="", differences=(f"{folder / QUARANTINE} cannot be read",))
-    return _note(folder / QUARANTINE, Quarantine, unreadable=lambda _: unreadable)
+    return _load_marker_file(folder / QUARANTINE, Quarantine, fallback=lambda _: unreadable)
 
 
 def lift_quarantine(folder: Path) -> None:
     (folder / QUARANTINE).unlink(missing_ok=True)
 
 
-def note_open_run(folder: Path, run: OpenRun) -> None:
+def save_open_run(folder: Path, run: OpenRun) -> None:
     """Record on disk that a run is in progress in an environment.
 
     Raises CannotRun if the record cannot be written, in which case the run must not start.
@@ -264,20 +264,20 @@ def note_open_run(folder: Path, run: OpenRun) -> None:
         ) from error
 
 
-def open_run(folder: Path) -> OpenRun | None:
+def load_open_run(folder: Path) -> OpenRun | None:
     """Return the run that is in progress or has crashed in an environment, or None.
 
     A file with plain text instead of JSON holds only the run's directory.
     """
-    return _note(folder / OPEN_RUN, OpenRun, unreadable=lambda text: OpenRun(run=text))
+    return _load_marker_file(folder / OPEN_RUN, OpenRun, fallback=lambda text: OpenRun(run=text))
 
 
-def forget_open_run(folder: Path) -> None:
+def clear_open_run(folder: Path) -> None:
     """Remove the record that a run is in progress in an environment."""
     (folder / OPEN_RUN).unlink(missing_ok=True)
 
 
-def _note(path: Path, kind: type[T], *, unreadable: Callable[[str], T]) -> T | None:
+def _load_marker_file(path: Path, kind: type[T], *, fallback: Callable[[str], T]) -> T | None:
     """Decode a JSON file whose presence marks a state, or return None if it does not exist.
 
     A file that cannot be decoded still counts: ``fallback`` builds the result from its text.
@@ -287,8 +287,8 @@ def _note(path: Path, kind: type[T], *, unreadable: Callable[[str], T]) -> T | N
     try:
         data = path.read_bytes()
     except OSError:
-        return unreadable("")
+        return fallback("")
     try:
         return decode(data, kind)
     except (msgspec.MsgspecError, ValueError):
-        return unreadable(data.decode(errors="replace").strip())
+        return fallback(data.decode(errors="replace").strip())

@@ -18,23 +18,23 @@ from typing import Any, Final
 
 _NOT_RUNNING: Final = 70
 _ALREADY_STARTED: Final = 60
-_WITHIN_S: Final = 10.0
+_TIMEOUT_S: Final = 10.0
 
 
-class _Local(http.client.HTTPConnection):
+class _UnixSocketConnection(http.client.HTTPConnection):
     """An HTTP connection over a Unix domain socket."""
 
     def __init__(self, path: str) -> None:
-        super().__init__("localhost", timeout=_WITHIN_S)
+        super().__init__("localhost", timeout=_TIMEOUT_S)
         self._path = path
 
     def connect(self) -> None:
         self.sock = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
-        self.sock.settimeout(_WITHIN_S)
+        self.sock.settimeout(_TIMEOUT_S)
         self.sock.connect(self._path)
 
 
-class _OverSocket(xmlrpc.client.Transport):
+class _UnixSocketTransport(xmlrpc.client.Transport):
     """An XML-RPC transport over a Unix domain socket."""
 
     def __init__(self, path: str) -> None:
@@ -42,30 +42,30 @@ class _OverSocket(xmlrpc.client.Transport):
         self._path = path
 
     def make_connection(self, host: Any) -> http.client.HTTPConnection:
-        connection = _Local(self._path)
+        connection = _UnixSocketConnection(self._path)
         self._connection = host, connection  # Transport.close() closes this
         return connection
 
 
-def supervisord_at(server: str) -> xmlrpc.client.ServerProxy:
+def connect_supervisord(server: str) -> xmlrpc.client.ServerProxy:
     """Return an XML-RPC client for supervisord at a ``unix://`` or HTTP address. The caller must close it."""
     path = server.removeprefix("unix://")
     if path != server:
-        return xmlrpc.client.ServerProxy("http://localhost/RPC2", transport=_OverSocket(path))
+        return xmlrpc.client.ServerProxy("http://localhost/RPC2", transport=_UnixSocketTransport(path))
     return xmlrpc.client.ServerProxy(f"{server.rstrip('/')}/RPC2")
 
 
-def pull(act: str, program: str, supervisor: Any) -> None:
+def run_action(action: str, program: str, supervisor: Any) -> None:
     """Kill, stop, start, pause or resume a program through supervisord.
 
     supervisord must not restart a killed program. The program is therefore frozen, marked as stopping, and only then killed.
     """
-    match act:
+    match action:
         case "kill":
-            with _unless_dead():
+            with _ignore_not_running():
                 supervisor.signalProcess(program, "STOP")
             supervisor.stopProcess(program, False)  # also cancels the pending restart of a dead program
-            with _unless_dead():
+            with _ignore_not_running():
                 supervisor.signalProcess(program, "KILL")
         case "stop":
             supervisor.stopProcess(program)
@@ -76,11 +76,11 @@ def pull(act: str, program: str, supervisor: Any) -> None:
         case "resume":
             supervisor.signalProcess(program, "CONT")
         case _:
-            raise SystemExit(f"supervisord does not support the action {act}")
+            raise SystemExit(f"supervisord does not support the action {action}")
 
 
 @contextlib.contextmanager
-def _unless_dead() -> Iterator[None]:
+def _ignore_not_running() -> Iterator[None]:
     """Suppress supervisord's error for a program that is not running."""
     try:
         yield
@@ -89,11 +89,11 @@ def _unless_dead() -> Iterator[None]:
             raise
 
 
-def look(asked: str, program: str, supervisor: Any) -> str:
+def query_state(query: str, program: str, supervisor: Any) -> str:
     """Query supervisord about a program: "yes" or "no" for ``up`` and ``paused``, pid and start time for ``identity``."""
     info = supervisor.getProcessInfo(program)
     pid = info["pid"]
-    match asked:
+    match query:
         case "up":
             return "yes" if info["statename"] == "RUNNING" else "no"
         case "identity":
@@ -107,16 +107,16 @@ def look(asked: str, program: str, supervisor: Any) -> str:
 
 
 def main() -> None:
-    act, program, server = sys.argv[1:4]
+    action, program, server = sys.argv[1:4]
     try:
-        with supervisord_at(server) as supervisord:
-            if act in {"up", "paused", "identity"}:
-                sys.stdout.write(f"{look(act, program, supervisord.supervisor)}\n")
+        with connect_supervisord(server) as supervisord:
+            if action in {"up", "paused", "identity"}:
+                sys.stdout.write(f"{query_state(action, program, supervisord.supervisor)}\n")
             else:
-                pull(act, program, supervisord.supervisor)
+                run_action(action, program, supervisord.supervisor)
     except xmlrpc.client.Fault as fault:
         if fault.faultCode not in {_NOT_RUNNING, _ALREADY_STARTED}:
-            raise SystemExit(f"supervisord could not {act} {program}: {fault.faultString}") from None
+            raise SystemExit(f"supervisord could not {action} {program}: {fault.faultString}") from None
     except (OSError, http.client.HTTPException, xmlrpc.client.ProtocolError) as error:
         raise SystemExit(f"supervisord does not respond at {server}: {error}") from None
 

@@ -22,32 +22,32 @@ _PR_SET_PDEATHSIG: Final = 1
 
 def pidfd_open(pid: int) -> int:
     """Open a descriptor that refers to this exact process, even after its pid is reused."""
-    return _call("syscall", _PIDFD_OPEN, pid, 0)
+    return _call_libc("syscall", _PIDFD_OPEN, pid, 0)
 
 
-def pidfd_send_signal(process: int, number: int) -> None:
+def pidfd_send_signal(pidfd: int, signum: int) -> None:
     """Send a signal to the process that a pidfd refers to."""
-    _call("syscall", _PIDFD_SEND_SIGNAL, process, number, None, 0)
+    _call_libc("syscall", _PIDFD_SEND_SIGNAL, pidfd, signum, None, 0)
 
 
-def pidfd_getfd(process: int, descriptor: int) -> int:
+def pidfd_getfd(pidfd: int, descriptor: int) -> int:
     """Duplicate a file descriptor of the process that a pidfd refers to."""
-    return _call("syscall", _PIDFD_GETFD, process, descriptor, 0)
+    return _call_libc("syscall", _PIDFD_GETFD, pidfd, descriptor, 0)
 
 
 def memfd_create(name: str) -> int:
     """Create an anonymous in-memory file and return its descriptor."""
-    return _call("memfd_create", name.encode(), _MFD_CLOEXEC)
+    return _call_libc("memfd_create", name.encode(), _MFD_CLOEXEC)
 
 
 def die_with_parent(parent: int, number: signal.Signals = signal.SIGKILL) -> None:
     """Have this process get the signal as soon as its parent ends, or now if that has happened already."""
-    _call("prctl", _PR_SET_PDEATHSIG, int(number), 0, 0, 0)
+    _call_libc("prctl", _PR_SET_PDEATHSIG, int(number), 0, 0, 0)
     if os.getppid() != parent:
         os.kill(os.getpid(), number)
 
 
-def _call(name: str, *arguments: int | bytes | None) -> int:
+def _call_libc(name: str, *arguments: int | bytes | None) -> int:
     """Call a C library function by name. Raises OSError if it fails or does not exist."""
     function = getattr(ctypes.CDLL(None, use_errno=True), name, None) if sys.platform == "linux" else None
     if function is None:

@@ -12,12 +12,12 @@ from typing import Final
 
 from meshkit_chaos.errors import EnvironmentProblem
 
-_QUOTED_LINES: Final = 4
-_QUOTED: Final = 600
+_MAX_ERROR_LINES: Final = 4
+_MAX_ERROR_LENGTH: Final = 600
 
 
-async def output_of(
-    argv: Sequence[str], *, what: str, env: Mapping[str, str], given: bytes = b"", within_s: float = 60, install: str = ""
+async def capture_output(
+    argv: Sequence[str], *, what: str, env: Mapping[str, str], stdin: bytes = b"", within_s: float = 60, install_hint: str = ""
 ) -> bytes:
     """Run a tool and return its stdout. ``install_hint`` is shown if the tool is missing.
 
@@ -26,15 +26,15 @@ async def output_of(
     """
     try:
         process = await asyncio.create_subprocess_exec(
-            *argv, env=env, stdin=PIPE if given else DEVNULL, stdout=PIPE, stderr=PIPE, start_new_session=True
+            *argv, env=env, stdin=PIPE if stdin else DEVNULL, stdout=PIPE, stderr=PIPE, start_new_session=True
         )
     except OSError as error:
         raise EnvironmentProblem(
-            f"{what} cannot be run: {error.strerror}", hint=install.strip() or f"install {argv[0]}"
+            f"{what} cannot be run: {error.strerror}", hint=install_hint.strip() or f"install {argv[0]}"
         ) from None
     try:
         async with asyncio.timeout(within_s):
-            printed, said = await process.communicate(given or None)
+            stdout, stderr = await process.communicate(stdin or None)
     except TimeoutError:
         hint = "run it by hand to see what it is waiting for, such as a login"
         raise EnvironmentProblem(f"{what} did not finish within {within_s:g} s", hint=hint) from None
@@ -44,16 +44,16 @@ async def output_of(
                 os.killpg(process.pid, signal.SIGKILL)  # with its children: Compose is a child of `docker`
             await asyncio.shield(process.communicate())
     if process.returncode:
-        raise EnvironmentProblem(f"{what} exited with code {process.returncode}: {_complaint(said)}")
-    return printed
+        raise EnvironmentProblem(f"{what} exited with code {process.returncode}: {_summarise_stderr(stderr)}")
+    return stdout
 
 
-def _complaint(said: bytes) -> str:
+def _summarise_stderr(stderr: bytes) -> str:
     """Return the last lines of a tool's stderr as one line.
 
     If the final line repeats an earlier one, as with Compose, the other lines are only progress output and are dropped.
     """
-    *before, last = [line.strip() for line in said.decode(errors="replace").splitlines() if line.strip()][-_QUOTED_LINES:] or [
-        ""
-    ]
-    return (last if any(line.endswith(f" {last}") for line in before) else "; ".join((*before, last)))[-_QUOTED:]
+    *before, last = [line.strip() for line in stderr.decode(errors="replace").splitlines() if line.strip()][
+        -_MAX_ERROR_LINES:
+    ] or [""]
+    return (last if any(line.endswith(f" {last}") for line in before) else "; ".join((*before, last)))[-_MAX_ERROR_LENGTH:]

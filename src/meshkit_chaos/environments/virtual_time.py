@@ -80,11 +80,11 @@ class VirtualClock:
         return self.monotonic_ns() + self._wall_ns
 
 
-def run_virtually(loop: VirtualTimeLoop, work: Coroutine[Any, Any, T]) -> T:
+def run_in_virtual_time(loop: VirtualTimeLoop, coroutine: Coroutine[Any, Any, T]) -> T:
     """Run a coroutine to completion on a virtual-time loop, then cancel leftover tasks and close the loop."""
     with contextlib.closing(loop):
         try:
-            return loop.run_until_complete(work)
+            return loop.run_until_complete(coroutine)
         finally:
             pending = asyncio.all_tasks(loop)
             for task in pending:

@@ -1,1 +1,1 @@
-"""Running scenarios from files: open the environment, hold its lease, run, recover, and write the reports."""
+"""Scenario execution: open the environment, hold its lease, run the scenarios, recover, and write the reports."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 from contextlib import closing
 from pathlib import Path
 
-from meshkit_chaos.calibration.outages import OUTAGES, Outage
+from meshkit_chaos.calibration.outage_scenarios import OUTAGES, Outage
 from meshkit_chaos.calibration.results import CalibrationResult
 from meshkit_chaos.calibration.runner import Calibration, calibrate
 from meshkit_chaos.clock import SystemClock
@@ -16,14 +16,14 @@ from meshkit_chaos.execution.progress import live_progress
 from meshkit_chaos.execution.targets import RunTarget
 from meshkit_chaos.exit_status import note_results_directory
 from meshkit_chaos.logs import add_redactor
-from meshkit_chaos.run.signals import minded
+from meshkit_chaos.run.signals import latch_signals
 from meshkit_chaos.slo import Duration
 
 
 def run_calibration(
     target: TargetOptions, *, only: Outage | None, hold: Duration | None, out: Path | None, allow_outage: bool
 ) -> tuple[CalibrationResult, Path]:
-    """Cause each kind of outage, or ``only`` one, and return what the indicators noticed and the directory of the runs."""
+    """Cause each kind of outage, or ``only`` one kind, and return which indicators detected it and the runs' directory."""
     with live_progress() as progress:
         place, scenarios = target.open(progress.talk())
         with closing(place):
@@ -37,14 +37,17 @@ def run_calibration(
             )
             place.permit(tuple(calibration.scenarios.values()), allow=target.allow_commands)
             add_redactor(place.redactor.text)
-            with lease_for(place, target.history, None, wait=NO_TIME) as lease, minded() as signals:
+            with lease_for(place, target.history, None, wait=NO_TIME) as lease, latch_signals() as signals:
                 folder = fresh_folder(out, parent=Path("chaos-calibration"))
                 note_results_directory(folder)
                 execute = lease.guarded(place.execute) if lease else place.execute
-                return calibrate(calibration, out=folder, execute=execute, clock=SystemClock(), stopped=signals.stopped), folder
+                return calibrate(
+                    calibration, out=folder, execute=execute, clock=SystemClock(), stopped=signals.stop_reason
+                ), folder
 
 
 def _require_consent(place: RunTarget, *, allow_outage: bool) -> None:
+    """Raise UsageError if calibration would take down an already running environment without ``--allow-outage``."""
     if isinstance(place, StandingPlace) and not allow_outage:
         raise UsageError(
             f"calibrate would take down all {len(place.capabilities.members)} members of {place.description.name} at the same "

@@ -1,6 +1,6 @@
-"""What ``env`` tells of an environment: its members, each by itself, where they are reached, and what is left to be undone.
+"""The status of a persistent environment: the state and addresses of its members, and whether it needs recovery.
 
-Takes an id; gives data, and lines of it. One environment, or one member, that cannot be read or seen hides no other.
+An environment or member that cannot be read or observed does not hide the status of the others.
 """
 
 from __future__ import annotations
@@ -9,18 +9,20 @@ import asyncio
 from dataclasses import dataclass, field
 
 from meshkit_chaos.environments.kinds.driver import StandingEnvironment
-from meshkit_chaos.environments.opening import open_environment
+from meshkit_chaos.environments.loader import open_environment
 from meshkit_chaos.environments.registry import environment_folder
-from meshkit_chaos.environments.state import EnvironmentState, is_held, open_run, quarantined
+from meshkit_chaos.environments.state import EnvironmentState, is_held, load_open_run, load_quarantine
 from meshkit_chaos.errors import CannotRun, EnvironmentDirty, EnvironmentProblem
 from meshkit_chaos.faults import MemberState
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Status:
-    """``members``: what each one is, in words; ``unseen``: those of whom nothing can be told. ``addresses``: by port's name.
+    """The status of a persistent environment, as ``env status`` shows it.
 
-    ``dirty``: what is wrong; where ``found_by_run``, that is how a run left it, which may have changed since.
+    ``members`` describes the state of each member, and ``unobserved`` names the members whose state is unknown. ``addresses``
+    holds each member's addresses by port name. ``dirty`` lists what is wrong with the environment. If ``found_by_run`` is set,
+    that list describes how a run left the environment, and may be outdated.
     """
 
     id: str
@@ -34,11 +36,13 @@ class Status:
 
     @property
     def exit_code(self) -> int:
+        """The exit code of ``env status``: 3 if recovery is needed, 2 if a member's state is unknown, and otherwise 0."""
         if self.dirty or self.needs_recover:
             return EnvironmentDirty.exit_code
         return CannotRun.exit_code if self.unseen else 0
 
     def data(self) -> dict[str, object]:
+        """Return the status as a JSON object."""
         return {
             "id": self.id,
             "members": self.members,
@@ -49,6 +53,7 @@ class Status:
         }
 
     def lines(self) -> list[str]:
+        """Format the status as text: a summary line, followed by unobserved members and addresses."""
         said = ", ".join(f"{name} {'unseen' if name in self.unseen else state}" for name, state in self.members.items())
         since = f" until you run `meshkit-chaos recover {self.id}`; this was found after a run" if self.found_by_run else ""
         more = f"; DIRTY{since}: {'; '.join(self.dirty)}" if self.dirty else ""
@@ -60,14 +65,14 @@ class Status:
 
 
 def status_of(environment_id: str) -> Status:
-    """Look at every member of a standing environment; one that is registered no more has no members."""
+    """Observe every member of a persistent environment and return its status. An unregistered one has no members."""
     folder = environment_folder(environment_id)
     try:
         loaded = open_environment(folder)
     except EnvironmentProblem as error:
         return Status(id=environment_id, dirty=(error.message,))
     seen = asyncio.run(_look(loaded)) if loaded is not None else {}
-    why, left = quarantined(folder), open_run(folder)
+    why, left = load_quarantine(folder), load_open_run(folder)
     return Status(
         id=environment_id,
         members={name: _words(state) for name, state in seen.items()},
@@ -81,6 +86,7 @@ def status_of(environment_id: str) -> Status:
 
 
 async def _look(environment: StandingEnvironment) -> dict[str, MemberState | EnvironmentProblem]:
+    """Return each member's state, or the error that prevented observing it, and close the environment."""
     try:
         return await environment.observe_each()
     finally:
@@ -88,13 +94,14 @@ async def _look(environment: StandingEnvironment) -> dict[str, MemberState | Env
 
 
 def _words(state: MemberState | EnvironmentProblem) -> str:
+    """Describe a member as "up", "down", "paused", or "unknown" with the reason."""
     if isinstance(state, EnvironmentProblem):
         return f"unknown ({state.message})"
     return "paused" if state.paused else "up" if state.up else "down"
 
 
 def addresses_of(state: EnvironmentState) -> dict[str, dict[str, str]]:
-    """Where members and clients are reached: by the names of their ports; a member without ports has none."""
+    """Return the ``host:port`` addresses of each member and client, by port name. Members without ports are omitted."""
     ports = "member.port."
     found = {
         spec.name: {
@@ -108,7 +115,7 @@ def addresses_of(state: EnvironmentState) -> dict[str, dict[str, str]]:
 
 
 def address_lines(addresses: dict[str, dict[str, str]]) -> list[str]:
-    """One line for each member, such as ``etcd-1  client 127.0.0.1:23790  peer 127.0.0.1:23800``."""
+    """Return one line for each member, such as ``etcd-1  client 127.0.0.1:23790  peer 127.0.0.1:23800``."""
     width = max(map(len, addresses), default=0)
     return [
         f"  {member:<{width}}  {'  '.join(f'{name} {place}' for name, place in places.items())}"

@@ -18,7 +18,7 @@ from meshkit_chaos.campaign.log import LOG
 from meshkit_chaos.campaign.selection import select
 from meshkit_chaos.campaign.sharding import Shard
 from meshkit_chaos.clock import SystemClock
-from meshkit_chaos.environments.registry import environment_folder, registered
+from meshkit_chaos.environments.registry import environment_folder, list_environment_ids
 from meshkit_chaos.errors import CannotRun, DocumentError, EnvironmentDirty, JournalUnwritable, UsageError
 from meshkit_chaos.execution.leases import HeldLease
 from meshkit_chaos.execution.native_builds import as_built, refuse_undeployed
@@ -29,15 +29,15 @@ from meshkit_chaos.execution.targets import DeployedPlace, RunTarget, SimulatedP
 from meshkit_chaos.exit_status import note_results_directory
 from meshkit_chaos.history.opening import HISTORY_VARIABLE, PLACE
 from meshkit_chaos.input_files import load_both, load_scenarios_for
-from meshkit_chaos.judge.phrases import listed
 from meshkit_chaos.judge.verdict import InvocationVerdict
 from meshkit_chaos.logs import add_redactor, logger
 from meshkit_chaos.plan import fault_steps, seed_of_night
-from meshkit_chaos.run.signals import minded
-from meshkit_chaos.run.watchdog import Then
-from meshkit_chaos.scenario.kinds.table import is_deployed, is_virtual
+from meshkit_chaos.run.signals import latch_signals
+from meshkit_chaos.run.watchdog import FollowUpCommand
+from meshkit_chaos.scenario.kinds.registry import is_deployed, is_virtual
 from meshkit_chaos.scenario.model import Repeats, Scenario, ScenarioFile
 from meshkit_chaos.slo import Duration
+from meshkit_chaos.text_formatting import format_list
 
 NO_TIME: Final = Duration(0)
 MAX_SEED: Final = 2**63 - 1
@@ -58,7 +58,7 @@ class TargetOptions:
     lease: str | None = None
 
     def open(self, talk: Talk) -> tuple[RunTarget, ScenarioFile]:
-        """Load the files and open the environment. The caller closes the target."""
+        """Load the scenario file and open its environment as a run target. The caller must close the target."""
         return open_place(
             self.file, self.environment, self.variables, talk, wait=self.wait, allow=self.allow_commands, built=self.built
         )
@@ -107,7 +107,7 @@ def run_scenarios(target: TargetOptions, options: RunOptions) -> Iterator[Report
                 place.permit(chosen, allow=target.allow_commands)
                 hide = place.redactor.text
                 add_redactor(hide)
-                signals = until_reported.enter_context(minded())
+                signals = until_reported.enter_context(latch_signals())
                 shard = (f"shard:{options.shard}",) if options.shard else ()
                 campaign = replace(
                     new_campaign(place, lease, scenarios, out=fresh_folder(options.out), seed=options.seed, listener=progress),
@@ -119,7 +119,7 @@ def run_scenarios(target: TargetOptions, options: RunOptions) -> Iterator[Report
                     ci_run=ci_run_url(os.environ),
                     control=options.control,
                     moment=options.moment,
-                    stopped=signals.stopped,
+                    stopped=signals.stop_reason,
                 )
                 carry_out(campaign)
         yield report_results(campaign.out, redactor=place.redactor)
@@ -154,9 +154,10 @@ def new_campaign(
 
 @contextmanager
 def lease_for(place: RunTarget, history: str, name: str | None, *, wait: Duration) -> Iterator[HeldLease | None]:
-    """Hold the lease that was asked for, or that the environment demands; afterwards it tells in what state the mesh is.
+    """Hold the lease ``name``, or the lease that the environment requires, inside the block. Yield None without one.
 
-    Raises EnvironmentBusy, EnvironmentDirty, and UsageError where another lease than the demanded one was asked for.
+    On exit, the lease records whether the environment is dirty. Raises EnvironmentBusy or EnvironmentDirty if the lease is
+    unavailable, and UsageError if ``name`` differs from the required lease.
     """
     demanded = place.description.lease
     if name is not None and demanded and name != demanded:
@@ -166,7 +167,7 @@ def lease_for(place: RunTarget, history: str, name: str | None, *, wait: Duratio
     if not (name or demanded):
         yield None
         return
-    from meshkit_chaos.execution.leases import holding  # noqa: PLC0415  # only whoever holds a lease pays for a database
+    from meshkit_chaos.execution.leases import holding  # noqa: PLC0415  # the database is slow to import
 
     if not history.startswith("postgresql"):
         logger.warning(
@@ -174,7 +175,7 @@ def lease_for(place: RunTarget, history: str, name: str | None, *, wait: Duratio
         )
     with holding(history, name or demanded, wait=wait) as lease:
         if isinstance(place, StandingPlace):
-            place.held_under(Then(words=lease.given_back_by(), env={HISTORY_VARIABLE: history}))
+            place.held_under(FollowUpCommand(words=lease.given_back_by(), env={HISTORY_VARIABLE: history}))
         try:
             yield lease
         finally:
@@ -182,7 +183,10 @@ def lease_for(place: RunTarget, history: str, name: str | None, *, wait: Duratio
 
 
 def carry_out(campaign: Campaign) -> InvocationVerdict | None:
-    """Run it. A log that can no longer be written ends it early; whatever is on disk is judged all the same."""
+    """Run a campaign and return its verdict, or None if it ended early because its log became unwritable.
+
+    In that case, the runs that are already on disk can still be evaluated.
+    """
     note_results_directory(campaign.out)
     try:
         return run_campaign(campaign, SystemClock())
@@ -203,12 +207,16 @@ def open_place(
     allow: bool = False,
     built: Path | None = None,
 ) -> tuple[RunTarget, ScenarioFile]:
-    """Find out where runs happen: an environment file (deployed for each run, or attached), or the id of one that is up."""
+    """Load the scenario file, and open the environment that its scenarios run in.
+
+    ``environment`` is an environment file (simulated, deployed for each run, or attached) or the id of a running environment.
+    By default, the environment that the scenario file names is used.
+    """
     if environment is not None and not Path(environment).is_file() and not {os.sep, "."} & set(environment):
         if not environment_folder(environment).exists():
             hint = (
                 "pass an environment file, or start one with `meshkit-chaos env up FILE`; running environments: "
-                f"{', '.join(registered()) or 'none'}"
+                f"{', '.join(list_environment_ids()) or 'none'}"
             )
             raise UsageError(f"environment '{environment}' not found", hint=hint)
         if built is not None:
@@ -230,7 +238,7 @@ def open_place(
     refusal = None
     try:
         described = as_built(described, built)
-    except CannotRun as error:  # it is a result of every scenario: whoever reads results must find it there
+    except CannotRun as error:  # recorded as the result of every scenario, so that the reports show it
         refusal = error
     return DeployedPlace(described, given, talk, refusal=refusal), scenarios
 
@@ -238,20 +246,24 @@ def open_place(
 def as_asked(
     chosen: Sequence[Scenario], *, repeat: int | None, spread: Duration, moment: Duration | None
 ) -> tuple[Scenario, ...]:
-    """The scenarios as the command line changes them. Repeats that would all strike at one moment by mistake are told."""
+    """Return the scenarios with the ``--repeat`` and ``--spread`` options applied, and validate ``--moment``.
+
+    Log a warning if all repeats of a scenario would unintentionally inject at the same offset.
+    """
     asked = tuple(spread_over(repeated(scenario, repeat), spread) for scenario in chosen)
     _refuse_outside(asked, moment)
     same = [one.id for one in asked if not one.spread.ns and any(fault_steps(one.steps))]
     if (repeat or 1) > 1 and moment is None and same:
         logger.warning(
-            f"{listed(same)}: all {repeat} runs inject at the same point in your system's periodic cycles; add --spread 10s "
+            f"{format_list(same)}: all {repeat} runs inject at the same point in your system's periodic cycles; add "
+            "--spread 10s "
             "to vary the offset"
         )
     return asked
 
 
 def _refuse_outside(scenarios: Sequence[Scenario], moment: Duration | None) -> None:
-    """Raises UsageError for a moment that is in no window of the scenarios, or where nothing strikes."""
+    """Raise UsageError if an injection offset is given for a scenario that has no fault or a shorter injection window."""
     if moment is None:
         return
     for one in scenarios:
@@ -265,14 +277,17 @@ def _refuse_outside(scenarios: Sequence[Scenario], moment: Duration | None) -> N
 
 
 def repeated(scenario: Scenario, times: int | None) -> Scenario:
-    """The scenario with another repeat plan, where one was given."""
-    import msgspec  # noqa: PLC0415  # only here
+    """Return the scenario set to run up to ``times`` times and fail at the first failure, or unchanged for None."""
+    import msgspec  # noqa: PLC0415  # start-up time
 
     return scenario if times is None else msgspec.structs.replace(scenario, repeats=Repeats(up_to=times, fail_at=1))
 
 
 def chosen_seed(seed: int | None, night: int | None) -> int:
-    """The one that was asked for, or that of the night, or any."""
+    """Return the given seed, the seed derived from the nightly run's number, or a random seed.
+
+    Raises UsageError if both ``seed`` and ``night`` are given.
+    """
     if night is None:
         return secrets.randbelow(10**6) if seed is None else seed
     if seed is not None:
@@ -281,16 +296,16 @@ def chosen_seed(seed: int | None, night: int | None) -> int:
 
 
 def spread_over(scenario: Scenario, spread: Duration) -> Scenario:
-    """The scenario with this window to strike in, where it has none of its own."""
-    import msgspec  # noqa: PLC0415  # only here
+    """Return the scenario with ``spread`` as its injection window, unless it defines a window of its own."""
+    import msgspec  # noqa: PLC0415  # start-up time
 
     return scenario if scenario.spread > NO_TIME else msgspec.structs.replace(scenario, spread=spread)
 
 
 def fresh_folder(out: Path | None, *, parent: Path = Path("chaos-results")) -> Path:
-    """The folder for results: ``out``, or a new one in ``parent``.
+    """Return the directory for results: ``out``, or by default a new timestamped directory in ``parent``.
 
-    Raises UsageError for one that is not empty, EnvironmentDirty if a run in it still has to be undone.
+    Raises UsageError if ``out`` is not empty, and EnvironmentDirty if a run in it has not been rolled back.
     """
     if out is None:
         return _folder_of_its_own(parent / time.strftime("%Y%m%d-%H%M%S"))
@@ -299,7 +314,7 @@ def fresh_folder(out: Path | None, *, parent: Path = Path("chaos-results")) -> P
         raise UsageError(f"{folder} is not a directory", hint="choose a new or empty directory with --out")
     if not folder.exists() or not any(folder.iterdir()):
         return folder
-    from meshkit_chaos.execution.recovery import runs_to_recover  # noqa: PLC0415  # only for a folder that is in use
+    from meshkit_chaos.execution.recovery import runs_to_recover  # noqa: PLC0415  # only needed for a non-empty directory
 
     if runs_to_recover(folder):
         raise EnvironmentDirty(f"a run in {folder} crashed and was never rolled back", hint=f"meshkit-chaos recover {folder}")
@@ -309,7 +324,10 @@ def fresh_folder(out: Path | None, *, parent: Path = Path("chaos-results")) -> P
 
 
 def _folder_of_its_own(folder: Path) -> Path:
-    """Made at once, so that two runs that begin in the same second have one each."""
+    """Create the directory and return its path, adding a numeric suffix if the name is taken.
+
+    Creating it immediately gives two runs that start in the same second a directory each.
+    """
     name = folder.name
     for number in itertools.count(2):
         try:
@@ -317,7 +335,7 @@ def _folder_of_its_own(folder: Path) -> Path:
         except FileExistsError:
             folder = folder.with_name(f"{name}-{number}")
         except OSError:
-            break  # whoever writes there says what is wrong
+            break  # the first write to the directory reports the error
         else:
             break
     return folder

@@ -10,22 +10,22 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Final
 
-from meshkit_chaos.environments.kinds.driver import driver_of
-from meshkit_chaos.environments.kinds.process.conditions import lacking
-from meshkit_chaos.environments.kinds.process.resolving import lab_folder
-from meshkit_chaos.environments.registry import registered, state_root
+from meshkit_chaos.environments.kinds.driver import load_driver
+from meshkit_chaos.environments.kinds.process.conditions import condition_unavailable_reason
+from meshkit_chaos.environments.kinds.process.member_specs import lab_folder
+from meshkit_chaos.environments.registry import list_environment_ids, state_root
 from meshkit_chaos.environments.secrets import Secrets
-from meshkit_chaos.environments.state import is_held, open_run, owned_state, quarantined
+from meshkit_chaos.environments.state import is_held, load_open_run, load_owned_state, load_quarantine
 from meshkit_chaos.environments.syscalls import pidfd_open
 from meshkit_chaos.errors import CannotRun, ChaosError
 from meshkit_chaos.faults import CATALOGUE, CONDITION_NAMES
-from meshkit_chaos.measure.carrying import carries
-from meshkit_chaos.scenario.environment import Network
-from meshkit_chaos.scenario.kinds.table import is_deployed
+from meshkit_chaos.measure.machine_capacity import detect_capacity
+from meshkit_chaos.scenario.environment import NetworkSettings
+from meshkit_chaos.scenario.kinds.registry import is_deployed
 
 Finding = tuple[str, bool, str]
 NOT_HERE: Final = "not possible here"
-"""Of what only some documents need: it is no failure of the machine."""
+"""The prefix for an unsupported optional feature. Only some scenarios need it, so the check does not fail."""
 
 
 def check_machine() -> list[Finding]:
@@ -35,11 +35,12 @@ def check_machine() -> list[Finding]:
 
 
 def _python() -> Iterator[Finding]:
+    """Check that Python is version 3.11 or later."""
     yield "Python", sys.version_info >= (3, 11), f"{platform.python_version()} ({sys.platform}, {platform.machine()})"
 
 
 def _processes() -> Iterator[Finding]:
-    """Levers on local processes need pidfds and readable ``/proc/*/environ``."""
+    """Check for pidfd support and a readable ``/proc/*/environ``, which actions on local processes need."""
     has_pidfd = _works(lambda: os.close(pidfd_open(os.getpid())))
     yield "pidfd", has_pidfd, "signals cannot reach the wrong process" if has_pidfd else "needs Linux 5.3 or later"
     has_proc = _works(lambda: Path("/proc/self/environ").read_bytes())
@@ -51,6 +52,7 @@ def _processes() -> Iterator[Finding]:
 
 
 def _works(what: Callable[[], object]) -> bool:
+    """Return whether ``operation`` runs without raising OSError or AttributeError."""
     try:
         what()
     except (OSError, AttributeError):
@@ -59,7 +61,8 @@ def _works(what: Callable[[], object]) -> bool:
 
 
 def _folders() -> Iterator[Finding]:
-    # programs find a check by its name in the JSON output
+    """Check that the temporary directory and the state directory are writable."""
+    # Keep these names stable: scripts find a check by its name in the JSON output.
     for name, folder in (("temporary folder", Path(tempfile.gettempdir())), ("state folder", state_root())):
         existing = next(parent for parent in (folder, *folder.parents) if parent.exists())
         writable = os.access(existing, os.W_OK)
@@ -67,6 +70,7 @@ def _folders() -> Iterator[Finding]:
 
 
 def _lab() -> Iterator[Finding]:
+    """Report whether the etcd binaries of the ``lab`` extra are installed. This check never fails."""
     folder = lab_folder()
     yield (
         "lab (real etcd)",
@@ -76,11 +80,11 @@ def _lab() -> Iterator[Finding]:
 
 
 def _network() -> Iterator[Finding]:
-    """Only environments with ``network:`` need it, so that it is missing is no failure of the machine."""
-    from meshkit_chaos.network.needs import refuse_where_impossible  # noqa: PLC0415  # start-up time
+    """Report whether network faults are supported. This never fails: only environments with ``network:`` need them."""
+    from meshkit_chaos.network.host_support import require_network_support  # noqa: PLC0415  # start-up time
 
     try:
-        ready = refuse_where_impossible(Network())
+        ready = require_network_support(NetworkSettings())
     except CannotRun as error:
         yield "network of members", True, f"{NOT_HERE}: {error.message}"
         return
@@ -89,10 +93,10 @@ def _network() -> Iterator[Finding]:
 
 
 def _users() -> Iterator[Finding]:
-    """Only environments with `user:` need it."""
-    from meshkit_chaos.environments.kinds.process.users import lacking_to_switch  # noqa: PLC0415  # start-up time
+    """Report whether members can run as other users. This never fails: only environments with ``user:`` need it."""
+    from meshkit_chaos.environments.kinds.process.users import user_switch_unavailable_reason  # noqa: PLC0415  # start-up time
 
-    lack = lacking_to_switch()
+    lack = user_switch_unavailable_reason()
     yield (
         "members as other users",
         True,
@@ -101,23 +105,25 @@ def _users() -> Iterator[Finding]:
 
 
 def _conditions() -> Iterator[Finding]:
-    """Only scenarios with such faults need them, so that one is missing is no failure of the machine."""
+    """Report whether each fault that needs special host features is supported. This never fails: they are optional."""
     for kind, fault in CATALOGUE.items():
         for name in CONDITION_NAMES:
             if name in fault.pulls:
-                reason = lacking(name)
+                reason = condition_unavailable_reason(name)
                 yield f"fault {kind}", True, f"{NOT_HERE}: {reason}" if reason else "supported"
 
 
 def _members() -> Iterator[Finding]:
-    yield "members", True, f"this machine can handle {carries()}; with more, responses may be delayed"
+    """Report how many members this machine can handle. This check never fails."""
+    yield "members", True, f"this machine can handle {detect_capacity()}; with more, responses may be delayed"
 
 
 def _environments() -> Iterator[Finding]:
-    for name in registered():
+    """Check whether each registered environment is in use, is dirty, or has a crashed run."""
+    for name in list_environment_ids():
         folder = state_root() / name
-        why = quarantined(folder)
-        is_open = open_run(folder) is not None
+        why = load_quarantine(folder)
+        is_open = load_open_run(folder) is not None
         if is_open and is_held(folder, by="`doctor`"):
             yield f"environment {name}", True, "a run is using it"
         elif why is not None or is_open:
@@ -127,13 +133,13 @@ def _environments() -> Iterator[Finding]:
 
 
 def _attached(name: str) -> Iterator[Finding]:
-    """Whether a mesh that is attached could be handled, and faults on it undone, from here and now."""
+    """Check that the programs and secrets needed to control and roll back an attached environment are available."""
     try:
-        state = owned_state(state_root() / name)
+        state = load_owned_state(state_root() / name)
         if state is None or is_deployed(state.description):
             return
-        missing = driver_of(state.description).missing_programs(state)
-        Secrets.of(state.description).refuse_missing()
+        missing = load_driver(state.description).find_missing_programs(state)
+        Secrets.from_description(state.description).require_all()
     except ChaosError as error:
         yield f"environment {name}", False, f"{error.message} ({error.hint})" if error.hint else error.message
         return

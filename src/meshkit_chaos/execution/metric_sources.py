@@ -1,4 +1,4 @@
-"""From an environment that is there to the metric server that scrapes it, and to Grafana where faults are to be marked."""
+"""Connect an environment to the external Prometheus server that scrapes it, and to Grafana for fault annotations."""
 
 from __future__ import annotations
 
@@ -13,25 +13,28 @@ from meshkit_chaos.environments.kinds.driver import StandingEnvironment
 from meshkit_chaos.environments.protocol import Environment
 from meshkit_chaos.environments.templates import render
 from meshkit_chaos.errors import CannotRun
-from meshkit_chaos.measure.annotations import Annotator
-from meshkit_chaos.measure.connecting import Connection
-from meshkit_chaos.measure.exchange import Exchange
+from meshkit_chaos.measure.grafana_annotations import Annotator
+from meshkit_chaos.measure.server_connection import ServerConnection
+from meshkit_chaos.measure.server_session import ServerSession
 from meshkit_chaos.scenario.environment import EnvironmentDescription
-from meshkit_chaos.scenario.kinds.table import is_virtual
-from meshkit_chaos.scenario.templates import references
+from meshkit_chaos.scenario.kinds.registry import is_virtual
+from meshkit_chaos.scenario.templates import template_references
 
 
 @runtime_checkable
 class HostsMetricServer(Protocol):
-    """An environment in which the metric server may have a name that means nothing to this machine."""
+    """An environment that hosts its own metrics server, whose configured host name may not resolve on this machine."""
 
     def metric_server_url(self) -> str:
-        """Where it is reached from here; empty until the members are known."""
+        """Return the URL at which this machine reaches the metrics server. It is empty until the members are known."""
         ...
 
 
-def connection_for(description: EnvironmentDescription, environment: Environment, clock: Clock) -> Connection | None:
-    """How the server is asked that scrapes the members; None where we scrape them ourselves."""
+def connection_for(description: EnvironmentDescription, environment: Environment, clock: Clock) -> ServerConnection | None:
+    """Return the connection to the external server that scrapes the members, or None if this tool scrapes them itself.
+
+    Raises CannotRun if a simulated environment is configured with an external server.
+    """
     external = description.metrics.external if description.metrics is not None else None
     if external is None:
         return None
@@ -40,16 +43,16 @@ def connection_for(description: EnvironmentDescription, environment: Environment
             f"an environment of kind {description.kind} cannot get its metrics from a Prometheus server",
             hint="in the environment file, set `metrics.url` instead of `metrics.prometheus` or `metrics.grafana`",
         )
-    specs, needed = cast(StandingEnvironment, environment).state.members, set(references(external.member_value))
-    # A client or a dependency may lack the port that tells members apart: the server has no name for it then.
-    members = {spec.name: spec.values for spec in specs if spec.of_mesh or needed <= spec.values.keys()}
+    specs, needed = cast(StandingEnvironment, environment).state.members, set(template_references(external.member_value))
+    # A client or dependency may lack the port that identifies members. The server then has no label value for it.
+    members = {spec.name: spec.values for spec in specs if spec.is_mesh_member or needed <= spec.values.keys()}
     if isinstance(environment, HostsMetricServer) and (url := environment.metric_server_url()):
         external = structs.replace(external, access=structs.replace(external.access, url=url))
     first = next(iter(members.values()), {})
-    return Connection(
+    return ServerConnection(
         external=external,
-        values={name: render(external.member_value, values) for name, values in members.items()},
-        optional=frozenset(spec.name for spec in specs if not spec.of_mesh and not spec.metrics),
+        label_values={name: render(external.member_value, values) for name, values in members.items()},
+        optional=frozenset(spec.name for spec in specs if not spec.is_mesh_member and not spec.metrics),
         folder=Path(description.path).parent,
         clock=clock,
         variables={name.removeprefix("var."): text for name, text in first.items() if name.startswith("var.")},
@@ -57,14 +60,15 @@ def connection_for(description: EnvironmentDescription, environment: Environment
 
 
 def annotator_for(description: EnvironmentDescription, environment: Environment, clock: Clock) -> Annotator | None:
-    """Who writes fault windows into Grafana, where that was asked for."""
+    """Return the annotator that marks fault windows in Grafana, or None if annotations are not enabled."""
     external = description.metrics.external if description.metrics is not None else None
     if external is None or external.grafana is None or not external.grafana.annotations:
         return None
 
-    def connect() -> AbstractAsyncContextManager[Exchange]:
-        connection = connection_for(description, environment, clock)  # its variables are known once there are members
+    def connect() -> AbstractAsyncContextManager[ServerSession]:
+        """Open an HTTP session with the environment's Grafana server."""
+        connection = connection_for(description, environment, clock)  # its variables are only known once members exist
         assert connection is not None
-        return connection.exchange()
+        return connection.open_session()
 
     return Annotator(connect)

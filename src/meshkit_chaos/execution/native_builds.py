@@ -10,13 +10,13 @@ from typing import Final
 
 from msgspec import structs
 
+from meshkit_chaos.durable_files import write_durably
 from meshkit_chaos.errors import BUILD_FAILED, CannotRun, UsageError
-from meshkit_chaos.journal.durable import write_durably
+from meshkit_chaos.json_codec import encode_pretty
 from meshkit_chaos.logs import logger
-from meshkit_chaos.native.results import BuildReport
+from meshkit_chaos.native.build_report import BuildReport
 from meshkit_chaos.scenario.environment import BinaryDescription, EnvironmentDescription
-from meshkit_chaos.scenario.kinds.table import is_deployed, is_virtual
-from meshkit_chaos.slo.codec import encode_pretty
+from meshkit_chaos.scenario.kinds.registry import is_deployed, is_virtual
 
 BUILD_RESULT: Final = "native-build.json"
 _MOST_RESULT_BYTES: Final = 16 * 1024 * 1024
@@ -29,13 +29,17 @@ def build_binaries(
     chosen = _chosen(described, names)
     _permit(described, chosen, allow=allow_commands)
     out.mkdir(parents=True, exist_ok=True)
-    (out / BUILD_RESULT).unlink(missing_ok=True)  # that of an earlier build must not be taken for this one's
+    (out / BUILD_RESULT).unlink(missing_ok=True)  # an earlier result must not be mistaken for this build's
     report = _carried_out(described, chosen, out, variables)
     write_durably(out / BUILD_RESULT, encode_pretty(report))
     return report
 
 
 def _chosen(described: EnvironmentDescription, names: tuple[str, ...]) -> tuple[BinaryDescription, ...]:
+    """Return the environment's binaries with the given names, by default all of them.
+
+    Raises UsageError if a name is unknown or the environment has no binaries.
+    """
     if not described.binaries:
         raise UsageError(
             f"environment {described.name} has no `binaries`",
@@ -49,32 +53,33 @@ def _chosen(described: EnvironmentDescription, names: tuple[str, ...]) -> tuple[
 
 
 def _permit(described: EnvironmentDescription, chosen: tuple[BinaryDescription, ...], *, allow: bool) -> None:
-    from meshkit_chaos.environments.permission import CommandUse, refuse  # noqa: PLC0415  # start-up time
+    """Raise CannotRun if any of the binaries has a build command and commands are not allowed."""
+    from meshkit_chaos.environments.command_allowlist import CommandUse, reject_commands  # noqa: PLC0415  # start-up time
 
     if not allow:
         uses = [CommandUse(f"environment {described.name}, build of {one.name}", one.build) for one in chosen if one.build]
-        refuse(uses)
+        reject_commands(uses)
 
 
 def _carried_out(
     described: EnvironmentDescription, chosen: tuple[BinaryDescription, ...], out: Path, given: dict[str, str]
 ) -> BuildReport:
-    """Build one after the other; a signal ends the build that goes on, and us."""
+    """Build the binaries one after another and return the report. A signal kills the current build and raises CannotRun."""
     from meshkit_chaos.clock import SystemClock  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.environments.resolving import merged_vars  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.environments.template_values import merged_vars  # noqa: PLC0415  # start-up time
     from meshkit_chaos.environments.templates import render  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.native.build import Workplace, build  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.native.results import BuildReport  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.native.build import BuildContext, build  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.native.build_report import BuildReport  # noqa: PLC0415  # start-up time
     from meshkit_chaos.native.verify import host_platform  # noqa: PLC0415  # start-up time
 
     values = {f"var.{name}": text for name, text in merged_vars(described, given).items()}
-    place = Workplace(base=Path(described.path).parent, logs=out, seen=os.environ, clock=SystemClock())
+    place = BuildContext(base=Path(described.path).parent, logs=out, seen=os.environ, clock=SystemClock())
     done = []
     before = {number: signal.signal(number, signal.default_int_handler) for number in (signal.SIGTERM, signal.SIGHUP)}
     try:
         for binary in chosen:
             logger.info(f"{binary.name}: {' '.join(binary.build) or 'nothing to build'}")
-            done.append(build(binary, path=render(binary.path, values), place=place))
+            done.append(build(binary, path=render(binary.path, values), context=place))
     except KeyboardInterrupt:
         raise CannotRun("interrupted; the running build was killed, and no result was written") from None
     finally:
@@ -91,8 +96,8 @@ def _carried_out(
 
 
 def read_built(path: Path) -> BuildReport:
-    """The result of a build, by its file or its folder. Raises UsageError."""
-    from meshkit_chaos.native.results import read_report  # noqa: PLC0415  # start-up time
+    """Read the report of ``native build`` from its file or its directory. Raises UsageError if it cannot be read."""
+    from meshkit_chaos.native.build_report import read_report  # noqa: PLC0415  # start-up time
 
     document = path / BUILD_RESULT if path.is_dir() else path
     try:
@@ -106,12 +111,16 @@ def read_built(path: Path) -> BuildReport:
 
 
 def refuse_undeployed(described: EnvironmentDescription, built: Path | None) -> None:
+    """Raise UsageError if ``--built`` is given for an environment that does not deploy binaries."""
     if built is not None and (is_virtual(described) or not is_deployed(described)):
         raise UsageError(f"--built needs an environment that deploys binaries, and kind: {described.kind} does not")
 
 
 def as_built(described: EnvironmentDescription, built: Path | None) -> EnvironmentDescription:
-    """The environment, with the digest of every binary demanded. Raises CannotRun for a build that failed or is of another."""
+    """Return the environment with each binary pinned to its digest in the build report at ``built``, if one is given.
+
+    Raises CannotRun if the build failed or does not match the environment, and UsageError if the environment has no binaries.
+    """
     if built is None:
         return described
     report = read_built(built)

@@ -19,7 +19,7 @@ from meshkit_chaos.execution.reports import ReportedResults, report_results
 from meshkit_chaos.execution.targets import RunTarget
 from meshkit_chaos.logs import add_redactor, logger
 from meshkit_chaos.plan import fault_steps
-from meshkit_chaos.run.signals import minded
+from meshkit_chaos.run.signals import latch_signals
 from meshkit_chaos.scenario.model import Repeats, Scenario
 from meshkit_chaos.slo import Duration
 
@@ -28,7 +28,10 @@ from meshkit_chaos.slo import Duration
 def search_worst_offset(
     target: TargetOptions, name: str, search: Search, *, spread: Duration, out: Path | None
 ) -> Iterator[ReportedResults]:
-    """Search the scenario ``name``, write the reports, and yield the results. Signals act as in ``run_scenarios``."""
+    """Search for the worst injection offset of the scenario ``name``, write the reports, and yield the results.
+
+    Signals are handled as in ``run_scenarios``.
+    """
     with ExitStack() as until_reported:
         with live_progress() as progress:
             place, scenarios = target.open(progress.talk())
@@ -42,14 +45,17 @@ def search_worst_offset(
                     scenarios=(scenario,),
                     selection=(scenario.id,),
                     search=search,
-                    stopped=until_reported.enter_context(minded()).stopped,
+                    stopped=until_reported.enter_context(latch_signals()).stop_reason,
                 )
                 carry_out(campaign)
         yield report_results(campaign.out, redactor=place.redactor)
 
 
 def _sought(scenarios: Sequence[Scenario], name: str, spread: Duration, most: int) -> Scenario:
-    """The scenario with its window. Raises UsageError where there is none, or no fault that could strike in it."""
+    """Select the scenario to search, and set its injection window and its maximum number of runs.
+
+    Raises UsageError unless ``name`` selects exactly one scenario, which has a fault and an injection window.
+    """
     chosen = select(tuple(scenarios), patterns=[name], tags=[])
     if len(chosen) != 1:
         raise UsageError(
@@ -67,6 +73,7 @@ def _sought(scenarios: Sequence[Scenario], name: str, spread: Duration, most: in
 
 
 def _warn_of_own_cycles(place: RunTarget) -> None:
+    """Warn that injection offsets may not be reproducible if the environment was already running."""
     if isinstance(place, StandingPlace):
         logger.warning(
             "this environment was already running, so its periodic cycles are not aligned with the runs, and an offset may "

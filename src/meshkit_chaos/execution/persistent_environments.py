@@ -9,19 +9,19 @@ from pathlib import Path
 from typing import Final
 
 from meshkit_chaos.clock import SystemClock, ulid
-from meshkit_chaos.environments.kinds.driver import EnvironmentRequest, StandingEnvironment, driver_of
-from meshkit_chaos.environments.opening import open_environment
-from meshkit_chaos.environments.permission import commands_of
-from meshkit_chaos.environments.registry import environment_folder, registered
+from meshkit_chaos.environments.command_allowlist import environment_commands
+from meshkit_chaos.environments.kinds.driver import EnvironmentRequest, StandingEnvironment, load_driver
+from meshkit_chaos.environments.loader import open_environment
+from meshkit_chaos.environments.registry import environment_folder, list_environment_ids
 from meshkit_chaos.environments.secrets import Secrets
-from meshkit_chaos.environments.state import leased, open_run, quarantined
+from meshkit_chaos.environments.state import hold_lease, load_open_run, load_quarantine
 from meshkit_chaos.errors import CannotRun, ChaosError, EnvironmentDirty, UsageError
 from meshkit_chaos.execution.environment_status import addresses_of
 from meshkit_chaos.execution.native_builds import as_built
 from meshkit_chaos.execution.targets import permitted
-from meshkit_chaos.run.recovery import close_books
+from meshkit_chaos.run.recovery import mark_recovered
 from meshkit_chaos.scenario.environment import EnvironmentDescription
-from meshkit_chaos.scenario.kinds.table import is_deployed, is_virtual
+from meshkit_chaos.scenario.kinds.registry import is_deployed, is_virtual
 
 _INTERRUPTS: Final = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 
@@ -42,25 +42,25 @@ def deploy_persistent(
         )
     described = as_built(described, built)
     folder = environment_folder(environment_id)
-    with leased(folder, holder="`env up`"):
+    with hold_lease(folder, holder="`env up`"):
         _refuse_running(folder, environment_id)
-        Secrets.of(described).refuse_missing()
+        Secrets.from_description(described).require_all()
         request = EnvironmentRequest(
             description=described,
             folder=folder,
             id=environment_id,
             marker=ulid(SystemClock()),
-            given=variables,
-            may_run=permitted(commands_of(described), allow=allow_commands),
+            variables=variables,
+            may_run=permitted(environment_commands(described), allow=allow_commands),
         )
-        environment = driver_of(described).planned(request)
+        environment = load_driver(described).prepare_deployment(request)
         try:
             members = asyncio.run(_deploy(environment))
         except (ChaosError, OSError):
             if not asyncio.run(_something_up(folder)):
-                shutil.rmtree(folder)  # nothing of it runs: it never came up
+                shutil.rmtree(folder)  # the environment never came up
             raise
-        close_books(folder)  # of one that stood here before and is gone, nothing is to be undone in the new one
+        mark_recovered(folder)  # discard the rollback state of an earlier environment with this id
     return members, addresses_of(environment.state)
 
 
@@ -71,13 +71,15 @@ def stop_persistent(environment_id: str) -> bool:
     if loaded is None:
         raise UsageError(
             f"environment {environment_id!r} not found",
-            hint=f"running environments: {', '.join(registered()) or 'none'}. An `env up` that fails removes its environment.",
+            hint=f"running environments: {', '.join(list_environment_ids()) or 'none'}. "
+            "An `env up` that fails removes its environment.",
         )
-    with leased(folder, holder="`env down`"):
+    with hold_lease(folder, holder="`env down`"):
         return _end(loaded, folder, environment_id)
 
 
 async def _something_up(folder: Path) -> bool:
+    """Return whether any member of the environment with the state directory ``folder`` is up."""
     loaded = open_environment(folder)
     if loaded is None:
         return False
@@ -88,7 +90,7 @@ async def _something_up(folder: Path) -> bool:
 
 
 async def _deploy(environment: StandingEnvironment) -> dict[str, int]:
-    """All or nothing: what was started is ended again if one member does not get ready, or somebody interrupts."""
+    """Deploy the environment and return each member's pid. On an error or a signal, stop everything that was started."""
     loop, me = asyncio.get_running_loop(), asyncio.current_task()
     assert me is not None
     for number in _INTERRUPTS:
@@ -106,6 +108,7 @@ async def _deploy(environment: StandingEnvironment) -> dict[str, int]:
 
 
 def _refuse_running(folder: Path, environment_id: str) -> None:
+    """Raise CannotRun if the environment is already up."""
     if asyncio.run(_something_up(folder)):
         raise CannotRun(
             f"environment {environment_id} is already up", hint=f"stop it with `meshkit-chaos env down {environment_id}`"
@@ -113,9 +116,12 @@ def _refuse_running(folder: Path, environment_id: str) -> None:
 
 
 def _end(loaded: StandingEnvironment, folder: Path, environment_id: str) -> bool:
-    """End it and forget it; whether it was an attached one."""
+    """Tear down an environment, delete its state directory, and return whether it was attached rather than deployed.
+
+    Raises EnvironmentDirty if processes remain, or if an attached environment may still have an active fault.
+    """
     attached = not is_deployed(loaded.state.description)
-    if attached and (quarantined(folder) is not None or open_run(folder) is not None):
+    if attached and (load_quarantine(folder) is not None or load_open_run(folder) is not None):
         raise EnvironmentDirty(
             f"environment {environment_id} may still have an active fault, and `env down` would delete the data needed to "
             "roll the fault back",
@@ -124,6 +130,7 @@ def _end(loaded: StandingEnvironment, folder: Path, environment_id: str) -> bool
         )
 
     async def end() -> tuple[str, ...]:
+        """Tear down the environment unless the machine has rebooted, and return what could not be removed."""
         left = await loaded.teardown() if loaded.same_boot else ()
         await loaded.close()
         return left

@@ -13,18 +13,18 @@ from rich.console import Console
 
 from meshkit_chaos.execution.targets import Talk
 from meshkit_chaos.journal import events as ev
+from meshkit_chaos.json_codec import encode
 from meshkit_chaos.judge.verdict import Verdict
 from meshkit_chaos.logs import logger
-from meshkit_chaos.report.escape import clipped
-from meshkit_chaos.report.live import LiveView
+from meshkit_chaos.report.live_view import LiveView
+from meshkit_chaos.report.text_escaping import truncate
 from meshkit_chaos.scenario.model import Scenario
-from meshkit_chaos.slo.codec import encode
 
 _LONGEST_EVENT: Final = 400
 
 
 def _terminal() -> Console | None:
-    """Return the terminal on stderr to draw on. There is none with --quiet or --verbose, or in a program that uses the API."""
+    """Return the stderr terminal to draw on, or None without a terminal, with --quiet or --verbose, or under the API."""
     if (
         not sys.stderr.isatty()
         or os.environ.get("TERM") == "dumb"
@@ -32,13 +32,13 @@ def _terminal() -> Console | None:
         or logger.propagate
     ):
         return None
-    from rich.console import Console  # noqa: PLC0415  # only terminals pay for it
+    from rich.console import Console  # noqa: PLC0415  # rich is only needed on a terminal
 
     return Console(stderr=True)
 
 
 class RunTeller:
-    """Tells people what happens: reads the journals, and listens to the campaign."""
+    """A campaign listener that shows the progress of runs to the user, based on their journal entries."""
 
     def __init__(self, view: LiveView, *, echo: Callable[[str], None] = logger.info) -> None:
         self._view = view
@@ -46,22 +46,26 @@ class RunTeller:
         self._scenario = ""
 
     def talk(self) -> Talk:
+        """Return the callbacks through which this reporter receives journal entries and repeated interrupts."""
         return Talk(readers=(self._entry,), on_second_signal=self._second_signal)
 
     def _entry(self, entry: ev.Entry) -> None:
+        """Pass a journal entry to the live view, and log it at debug level."""
         if isinstance(entry.event, ev.RunStarted):
             self._scenario = entry.event.plan.scenario.id
         if logger.isEnabledFor(logging.DEBUG):
-            logger.debug(f"journal entry {entry.seq}: {clipped(encode(entry.event).decode(), _LONGEST_EVENT)}")
-        self._view.entry(self._scenario, entry)
+            logger.debug(f"journal entry {entry.seq}: {truncate(encode(entry.event).decode(), _LONGEST_EVENT)}")
+        self._view.add_entry(self._scenario, entry)
 
     def _second_signal(self) -> None:
+        """Warn that the rollback is still running, and explain how to force an exit."""
         logger.warning(
             f"the rollback is still running; to force an exit, run kill -9 {os.getpid()} (the watchdog or `meshkit-chaos "
             "recover` then finishes the rollback)"
         )
 
     def began(self, scenario: Scenario, number: int) -> None:
+        """Print the number of the run that is starting, if the scenario is repeated."""
         most = scenario.repeats.up_to
         count = (
             f" of up to {most}"
@@ -71,9 +75,11 @@ class RunTeller:
         self._echo("" if most == 1 else f"\nrun {number}{count}")
 
     def judged(self, verdict: Verdict) -> None:
+        """Print the verdict of a finished run."""
         self._echo(f"          → {verdict.verdict}" + (", without its faults" if verdict.control else ""))
 
     def refused(self, scenario: Scenario, reason: str) -> None:
+        """Warn that a scenario cannot run, and why."""
         logger.warning(f"  {scenario.id} cannot run: {reason}")
 
 

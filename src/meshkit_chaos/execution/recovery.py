@@ -13,8 +13,16 @@ from meshkit_chaos.campaign.campaign import RUNS
 from meshkit_chaos.campaign.log import LOG, InvocationStarted, read_log
 from meshkit_chaos.campaign.results import left_dirty
 from meshkit_chaos.clock import SystemClock, boot_id
-from meshkit_chaos.environments.registry import environment_folder, registered
-from meshkit_chaos.environments.state import STATE, OpenRun, Quarantine, note_open_run, open_run, owned_state, quarantined
+from meshkit_chaos.environments.registry import environment_folder, list_environment_ids
+from meshkit_chaos.environments.state import (
+    STATE,
+    OpenRun,
+    Quarantine,
+    load_open_run,
+    load_owned_state,
+    load_quarantine,
+    save_open_run,
+)
 from meshkit_chaos.errors import (
     CannotRun,
     ChaosError,
@@ -28,13 +36,13 @@ from meshkit_chaos.execution.persistent_target import attach, waited
 from meshkit_chaos.journal import events as ev
 from meshkit_chaos.journal.record import fault_windows
 from meshkit_chaos.journal.store import JOURNAL
-from meshkit_chaos.judge.surroundings import environment_of
+from meshkit_chaos.judge.environment_state import determine_environment_state
 from meshkit_chaos.logs import logger
-from meshkit_chaos.run.recordless import accept, look_without_record
-from meshkit_chaos.run.recovery import Undoer, Undone, holds, read_facts, settled, undo_run
-from meshkit_chaos.run.undoing import ANOTHER_BUILD
+from meshkit_chaos.run.recovery import RecoveryOptions, RecoveryResult, is_cleaned_up, is_pending_run, read_events, undo_run
+from meshkit_chaos.run.recovery_without_journal import accept_current_state, recover_without_journal
+from meshkit_chaos.run.undo_and_verification import BUILD_DIFFERENCES
 from meshkit_chaos.scenario.environment import EnvironmentDescription
-from meshkit_chaos.scenario.kinds.table import is_deployed, kind_of
+from meshkit_chaos.scenario.kinds.registry import is_deployed, kind_of
 from meshkit_chaos.slo import Duration
 
 _AT_WORK: Final = "the run is still in progress, or its watchdog is rolling it back"
@@ -42,7 +50,11 @@ _AT_WORK: Final = "the run is still in progress, or its watchdog is rolling it b
 
 @dataclass(frozen=True, kw_only=True)
 class Means:
-    """What the operator gave: whether commands are allowed, the environment as its document says, its variables."""
+    """The options of the ``recover`` command.
+
+    ``description`` is the environment reloaded from its file. ``accept`` treats members that are up and ready as recovered,
+    even if their binary or configuration changed.
+    """
 
     allow: bool
     described: EnvironmentDescription | None
@@ -52,7 +64,11 @@ class Means:
 
 @dataclass(frozen=True, kw_only=True)
 class RecoveredRun:
-    """``left``: why it is not recovered, in words. ``seen``: whether that was seen of the mesh, and not only refused."""
+    """The result of an attempt to recover one run.
+
+    ``problems`` lists why the run is not recovered. ``observed`` is true if these problems were observed in the environment,
+    and false if recovery could not be attempted.
+    """
 
     run: Path
     said: str
@@ -73,13 +89,13 @@ def recover(target: str | None, means: Means, *, history: str, lease: str | None
 
 
 def _dirty_runs(target: str | None) -> tuple[Path, ...]:
-    """Those of an invocation that ended dirty, also where nothing is left to be undone."""
+    """Return the runs of the invocation ``target`` that ended dirty, including runs with nothing left to roll back."""
     return left_dirty(Path(target)) if target is not None and (Path(target) / LOG).is_file() else ()
 
 
 def _torn_down(run: Path) -> RecoveredRun:
-    """What there was, for whoever was sent here by an exit code."""
-    reason = environment_of(read_facts(run))[1]
+    """Return the result for a dirty run whose environment no longer exists, stating the original problem."""
+    reason = determine_environment_state(read_events(run))[1]
     said = (
         f"nothing to roll back, because the environment was torn down or no longer exists. The original problem was: {reason}"
     )
@@ -89,11 +105,12 @@ def _torn_down(run: Path) -> RecoveredRun:
 def _under_lease(
     run: Path, environment: Path | None, means: Means, *, history: str, name: str | None, wait: Duration
 ) -> RecoveredRun:
-    """Hold whatever lease the run had or its environment demands: a fault that another machine's run holds is not ours.
+    """Recover a run while holding every lease that it held or that its environment requires.
 
-    What the lease says of the mesh is as true afterwards as what was seen: the next machine goes by it.
+    The leases prevent rolling back a fault that belongs to a run on another machine. Afterwards, each lease records the
+    observed state of the environment, because the next holder relies on it.
     """
-    from meshkit_chaos.execution.leases import holding  # noqa: PLC0415  # only whoever holds a lease pays for a database
+    from meshkit_chaos.execution.leases import holding  # noqa: PLC0415  # the database is slow to import
 
     demanded = means.described.lease if means.described is not None else ""
     try:
@@ -118,12 +135,15 @@ def _under_lease(
 
 
 def _leases_of(run: Path, environment: Path | None) -> Iterator[str]:
-    """By the environment's registration, the run's record and its invocation's log; what cannot be read names none."""
+    """Yield the lease names in the environment's state, the run's journal and its invocation's log.
+
+    A name may be empty. The search ends at the first source that cannot be read.
+    """
     try:
-        state = owned_state(environment) if environment is not None else None
+        state = load_owned_state(environment) if environment is not None else None
         if state is not None:
             yield state.description.lease
-        started = read_facts(run).started if (run / JOURNAL).is_file() else None
+        started = read_events(run).started if (run / JOURNAL).is_file() else None
         if started is not None:
             yield started.plan.environment.lease
         invocation = run.absolute().parents[2]
@@ -134,10 +154,13 @@ def _leases_of(run: Path, environment: Path | None) -> Iterator[str]:
 
 
 def _recover(run: Path, environment: Path | None, means: Means, *, wait: Duration, broken: bool) -> RecoveredRun:
-    def once() -> Undone:
+    """Roll back one run, waiting up to ``wait`` if it is still in progress. Errors are returned in the result."""
+
+    def once() -> RecoveryResult:
+        """Attempt the rollback once. Raises EnvironmentBusy if another process holds the run's journal."""
         try:
             return _undone(run, environment, means, broken=broken)
-        except BlockingIOError:  # whoever writes its journal may hold nothing else: the environment's state can be gone
+        except BlockingIOError:  # the journal may be the only lock left, if the environment's state is gone
             raise EnvironmentBusy(_AT_WORK, hint="wait for it with --wait") from None
 
     try:
@@ -149,39 +172,44 @@ def _recover(run: Path, environment: Path | None, means: Means, *, wait: Duratio
     if undone.left:
         anew = (
             "; if the new build was deployed on purpose, add --accept"
-            if any(one.endswith(ANOTHER_BUILD) for one in undone.left)
+            if any(one.endswith(BUILD_DIFFERENCES) for one in undone.left)
             else ""
         )
         return RecoveredRun(run=run, left=undone.left, said=f"still wrong: {'; '.join(undone.left)}{anew}", seen=True)
     return RecoveredRun(run=run, said="rolled back; the environment is clean" if undone.acted else "nothing to roll back")
 
 
-def _undone(run: Path, environment: Path | None, means: Means, *, broken: bool) -> Undone:
+def _undone(run: Path, environment: Path | None, means: Means, *, broken: bool) -> RecoveryResult:
+    """Roll back a run from its journal. If the journal is missing, inspect the environment's current state instead."""
     if means.described is not None:
         _register_anew(means.described, environment, means)
     if environment is not None and not _is_there(run, environment):
         if means.accept:
-            return asyncio.run(accept(environment))
+            return asyncio.run(accept_current_state(environment))
         broken = broken or bool(_notes(environment))
-        return asyncio.run(look_without_record(environment, run, broken=broken))
+        return asyncio.run(recover_without_journal(environment, run, broken=broken))
     _register_from_record(run, means)
-    undone = asyncio.run(undo_run(run, SystemClock(), Undoer(writer="recover", reason="the recover command was run")))
-    if undone.left and means.accept and (started := read_facts(run).started) is not None and not started.deployed:
-        return asyncio.run(accept(environment_folder(started.environment_id)))
+    undone = asyncio.run(undo_run(run, SystemClock(), RecoveryOptions(writer="recover", reason="the recover command was run")))
+    if undone.left and means.accept and (started := read_events(run).started) is not None and not started.deployed:
+        return asyncio.run(accept_current_state(environment_folder(started.environment_id)))
     return undone
 
 
 def _register_anew(described: EnvironmentDescription, environment: Path | None, means: Means) -> None:
-    """With better levers or other addresses than were known; what is to be undone there stays noted."""
+    """Register the environment again with updated actions or addresses, keeping its pending rollback state."""
     name = environment.name if environment is not None else described.name
     attach(described, means.given, environment_id=name, allow=means.allow, wait=Duration(0), dirty=True)
 
 
 def _register_from_record(run: Path, means: Means) -> None:
-    """Where the state folder of an attached mesh is gone, its record knows how it is reached; its commands need permission."""
-    record = read_facts(run)
+    """Register an attached environment from the run's journal if its state directory is gone.
+
+    Its commands must be allowed again. Raises EnvironmentDirty if the environment was deployed, and CannotRun if the directory
+    of its file no longer exists.
+    """
+    record = read_events(run)
     started = record.started
-    if started is None or started.deployed or settled(record) or not fault_windows(record):
+    if started is None or started.deployed or is_cleaned_up(record) or not fault_windows(record):
         return
     folder = environment_folder(started.environment_id)
     if (folder / STATE).exists():
@@ -203,27 +231,34 @@ def _register_from_record(run: Path, means: Means) -> None:
         )
     logger.info(f"environment {started.environment_id} is not registered here; registering it from the run's journal")
     attach(described, means.given, environment_id=started.environment_id, allow=means.allow, wait=Duration(0), dirty=True)
-    note_open_run(folder, OpenRun(run=str(run.absolute()), id=started.run))
+    save_open_run(folder, OpenRun(run=str(run.absolute()), id=started.run))
 
 
 def _pids(taken: tuple[ev.Entry, ev.FingerprintTaken] | None) -> str:
-    """The processes that members were, as far as the record knows them."""
+    """Format the pid of each member in a recorded fingerprint as a comma-separated list."""
     members = taken[1].members if taken is not None else {}
     return ", ".join(f"{name}: pid {state.identity.partition('@')[0]}" for name, state in members.items() if state.identity)
 
 
 def _is_there(run: Path, environment: Path) -> bool:
-    """Whether the record is where the environment's note says: not moved, with another run's in its place meanwhile."""
+    """Return whether the directory ``run`` still holds the journal that the environment's state refers to.
+
+    The journal may have been moved, and another run's journal may have taken its place.
+    """
     if not (run / JOURNAL).is_file():
         return False
-    started = read_facts(run).started
-    return started is None or holds(environment, run, started.run)
+    started = read_events(run).started
+    return started is None or is_pending_run(environment, run, started.run)
 
 
 def _targets(target: str | None) -> list[tuple[Path, Path | None]]:
-    """Runs to undo, with the folder of the environment where that is how they were found."""
+    """Return the runs to roll back for a run, an invocation, an environment id, or by default all environments.
+
+    A run that was found through an environment is paired with that environment's state directory. Raises UsageError for an
+    unknown target.
+    """
     if target is None:
-        return [found for name in registered() for found in _run_of(name)]
+        return [found for name in list_environment_ids() for found in _run_of(name)]
     place = Path(target)
     if (place / JOURNAL).is_file():
         return [(place, None)]
@@ -237,13 +272,19 @@ def _targets(target: str | None) -> list[tuple[Path, Path | None]]:
 
 
 def _described(environment: EnvironmentDescription) -> list[tuple[Path, Path | None]]:
-    """What is to be undone there by what is known here; a mesh that others run is looked at also where nothing is known."""
+    """Return the (run, state directory) pairs to recover for an environment file.
+
+    An attached environment is inspected even if no unfinished run is known.
+    """
     folder = environment_folder(environment.name)
     return _run_of(environment.name) or ([] if is_deployed(environment) else [(folder, folder)])
 
 
 def _run_of(environment_id: str) -> list[tuple[Path, Path | None]]:
-    """The run that left an environment open or dirty; where that is not known, the environment's own folder, which is none."""
+    """Return the (run, state directory) pair of the run that left an environment open or dirty, or an empty list.
+
+    If the run's directory is unknown, the state directory stands in for it.
+    """
     folder = environment_folder(environment_id)
     notes = _notes(folder)
     if not notes:
@@ -253,22 +294,25 @@ def _run_of(environment_id: str) -> list[tuple[Path, Path | None]]:
 
 
 def _notes(folder: Path) -> list[Quarantine | OpenRun]:
-    return [note for note in (quarantined(folder), open_run(folder)) if note is not None]
+    """Return the dirty marker and the open-run marker in an environment's state directory, if they exist."""
+    return [note for note in (load_quarantine(folder), load_open_run(folder)) if note is not None]
 
 
 def runs_to_recover(out: Path) -> list[Path]:
-    """The runs of an invocation whose records do not say that all is undone."""
+    """Return the runs in a results directory whose journals do not show a complete rollback."""
     found = []
     for journal in sorted((out / RUNS).glob(f"*/*/{JOURNAL}")):
         try:
-            record = read_facts(journal.parent)
+            record = read_events(journal.parent)
         except JournalDamaged:
             continue
-        if record.started is not None and _can_be_undone(record.started) and not settled(record):
+        if record.started is not None and _can_be_undone(record.started) and not is_cleaned_up(record):
             found.append(journal.parent)
     return found
 
 
 def _can_be_undone(started: ev.RunStarted) -> bool:
-    """Processes of another boot are gone; containers and members elsewhere are not."""
+    """Return whether a run's environment can still exist: a reboot ends local processes, but not containers
+    or remote members.
+    """
     return started.boot == boot_id() or kind_of(started.plan.environment).outlives_boots

@@ -11,55 +11,57 @@ from pathlib import Path
 
 from meshkit_chaos.campaign.campaign import VERDICT, write_derived, write_verdict
 from meshkit_chaos.campaign.results import Results, read_results
-from meshkit_chaos.environments.logs import LOGS
-from meshkit_chaos.environments.secrets import HIDES_NOTHING, Redactor
+from meshkit_chaos.environments.member_logs import LOGS
+from meshkit_chaos.environments.secrets import NULL_REDACTOR, Redactor
 from meshkit_chaos.exit_status import defer_internal_error
 from meshkit_chaos.logs import logger
-from meshkit_chaos.report.console import verdict_table
-from meshkit_chaos.report.jsondoc import verdict_json
+from meshkit_chaos.report.console import format_verdict_table
 from meshkit_chaos.report.junit import junit_xml
-from meshkit_chaos.report.markdown import summary
-from meshkit_chaos.report.model import InvocationReport, RunReport, durations, run_report
+from meshkit_chaos.report.markdown_summary import render_summary
+from meshkit_chaos.report.report_data import InvocationReport, RunReport, build_run_report, run_durations
+from meshkit_chaos.report.verdict_json import encode_verdict
 
 DOCUMENTS = ("verdict.json", "junit.xml", "summary.md", "report.html")
 
 
 def makers(results: Results, *, recover: str) -> dict[str, Callable[[], bytes]]:
-    """How each derived document is made, by its name. Nothing is derived before the first that needs it is made."""
+    """Return a function that renders each report, by file name. Data is only computed when a report needs it."""
 
     @functools.cache
     def runs() -> tuple[RunReport, ...]:
+        """Return the report data of every run that has a record."""
         both = zip(results.records, results.verdict.runs, strict=True)
-        return tuple(run_report(record, verdict) for record, verdict in both if record is not None)
+        return tuple(build_run_report(record, verdict) for record, verdict in both if record is not None)
 
     def report() -> InvocationReport:
         return InvocationReport(invocation=results.verdict, runs=runs(), file=results.started.file, recover=recover)
 
     def page() -> bytes:
-        from meshkit_chaos.report.html import html_report  # noqa: PLC0415  # see `prepare_documents`
+        """Render the content of report.html."""
+        from meshkit_chaos.report.html_report import render_html_report  # noqa: PLC0415  # see `preload_report_template`
 
-        return html_report(report()).encode()
+        return render_html_report(report()).encode()
 
     return {
-        "verdict.json": lambda: verdict_json(results.verdict),
-        "junit.xml": lambda: junit_xml(results.verdict, durations=durations(runs())),
-        "summary.md": lambda: summary(results.verdict, file=results.started.file, recover=recover).encode(),
+        "verdict.json": lambda: encode_verdict(results.verdict),
+        "junit.xml": lambda: junit_xml(results.verdict, durations=run_durations(runs())),
+        "summary.md": lambda: render_summary(results.verdict, file=results.started.file, recover=recover).encode(),
         "report.html": page,
     }
 
 
 def prepare_documents() -> None:
-    """Load and compile the report's template now, while a run waits for its watchdog anyway."""
-    with contextlib.suppress(Exception):  # it is told when the report is written, and must keep no run from beginning
-        from meshkit_chaos.report.html import template  # noqa: PLC0415  # start-up time
+    """Load and compile the HTML report's template early, while a run is waiting for its watchdog anyway."""
+    with contextlib.suppress(Exception):  # must not block the run; writing the report raises it again
+        from meshkit_chaos.report.html_report import load_report_template  # noqa: PLC0415  # start-up time
 
-        template()
+        load_report_template()
 
 
-def write_documents(out: Path, results: Results, *, recover: str, redactor: Redactor = HIDES_NOTHING) -> list[tuple[str, str]]:
-    """Write all derived documents; their names and places. One that cannot be made or written is said and left out.
+def write_documents(out: Path, results: Results, *, recover: str, redactor: Redactor = NULL_REDACTOR) -> list[tuple[str, str]]:
+    """Write all reports into ``out``, and return the name and path of each. A report that fails is logged and skipped.
 
-    ``redactor``: of a record that a secret leaked into, the documents do not tell it on.
+    ``redactor`` keeps a secret that leaked into a record out of the reports.
     """
     places = []
     for name, make in makers(results, recover=recover).items():
@@ -70,7 +72,7 @@ def write_documents(out: Path, results: Results, *, recover: str, redactor: Reda
                 f"{out / name} could not be written: {error.strerror}; run `meshkit-chaos report {out}` to write it again"
             )
             continue
-        except Exception as error:  # noqa: BLE001  # an error of ours in one document takes neither the others nor the verdict
+        except Exception as error:  # noqa: BLE001  # a bug in one report must not lose the others or the verdict
             defer_internal_error(error)
             continue
         places.append((name.partition(".")[0], str(out / name)))
@@ -78,18 +80,18 @@ def write_documents(out: Path, results: Results, *, recover: str, redactor: Reda
 
 
 def derived_documents(results: Results) -> Mapping[str, bytes]:
-    """The documents that history keeps beside the evidence, by name."""
+    """Return the content of every report by file name, for the history to store next to the evidence."""
 
     return {name: make() for name, make in makers(results, recover="meshkit-chaos recover").items()}
 
 
 def rewrite_verdicts(place: Path, results: Results) -> None:
-    """Every run's verdict, and the joined one, as they were first written."""
+    """Write the verdict file of every run, and the invocation's combined verdict file, again."""
     for folder, verdict, record in zip(results.folders, results.verdict.runs, results.records, strict=True):
         if record is not None:
             write_verdict(folder, verdict)
     try:
-        write_derived(place / VERDICT, verdict_json(results.verdict))
+        write_derived(place / VERDICT, encode_verdict(results.verdict))
     except OSError as error:
         logger.warning(f"{place / VERDICT} could not be written: {error.strerror}")
 
@@ -105,12 +107,12 @@ class ReportedResults:
     def table(self, *, colour: bool = False, width: int = 100) -> str:
         """Format the verdicts as the table that ``run`` prints."""
         paths = [*self.reports, *_logs(self.results)]
-        return verdict_table(
+        return format_verdict_table(
             self.results.verdict, colour=colour, width=width, reports=paths, recover=_recover_command(self.out)
         )
 
 
-def report_results(out: Path, *, redactor: Redactor = HIDES_NOTHING) -> ReportedResults:
+def report_results(out: Path, *, redactor: Redactor = NULL_REDACTOR) -> ReportedResults:
     """Evaluate the journals in a results directory, and write its reports."""
     results = read_results(out)
     reports = write_documents(out, results, recover=_recover_command(out), redactor=redactor)
@@ -122,7 +124,10 @@ def _recover_command(out: Path) -> str:
 
 
 def _logs(results: Results) -> list[tuple[str, str]]:
-    """What members said in runs that did not pass: of one such run its folder, of several the one that has them all."""
+    """Return a ("logs", directory) entry for the member logs of runs that did not pass, or an empty list.
+
+    For several such runs, the directory is their common parent.
+    """
     both = zip(results.folders, results.verdict.runs, strict=True)
     found = [logs for folder, run in both if run.verdict != "pass" and (logs := folder / LOGS).is_dir()]
     return [("logs", os.path.commonpath(found))] if found else []

@@ -12,22 +12,22 @@ from typing import Final
 from meshkit_chaos.errors import DocumentError, JournalDamaged, Problem, UsageError
 from meshkit_chaos.input_files import load_both, read_document, refused
 from meshkit_chaos.logs import logger
-from meshkit_chaos.report.rehearsal import Rehearsal
+from meshkit_chaos.report.scenario_test_results import ScenarioTestReport
 from meshkit_chaos.scenario.environment import EnvironmentDescription
 from meshkit_chaos.scenario.model import Scenario, ScenarioFile
-from meshkit_chaos.scenario.world import ScenarioTest, TestFile
+from meshkit_chaos.scenario.simulated_world import ScenarioTest, TestFile
 
-_MEMORY: Final = Path("/dev/shm")  # noqa: S108  # the records of tests live for a moment: no disk has to sync them
+_MEMORY: Final = Path("/dev/shm")  # noqa: S108  # test records are temporary, so avoid disk syncs
 
 
 def short_lived_folder() -> Path | None:
-    """Where records may lie that nobody keeps: in memory, where the machine has such a place."""
+    """Return a memory-backed directory for temporary records, or None if this machine has no writable one."""
     return _MEMORY if os.access(_MEMORY, os.W_OK) else None
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class TestDocument:
-    """A test document with what it is about."""
+    """A scenario test file, together with the scenarios and the environment that it tests."""
 
     path: Path
     tests: TestFile
@@ -36,7 +36,7 @@ class TestDocument:
 
 
 def load_test_document(file: Path) -> TestDocument:
-    """Load a test document, its scenarios and their environment. Raises DocumentError with every problem of all three."""
+    """Load a test file, its scenarios and their environment. Raises DocumentError with the problems of all three files."""
     from meshkit_chaos.scenario.load_tests import load_tests  # noqa: PLC0415  # start-up time
 
     if not file.is_file():
@@ -60,12 +60,14 @@ def load_test_document(file: Path) -> TestDocument:
 
 
 def _read_all(problems: tuple[Problem, ...], sources: dict[str, bytes]) -> dict[str, bytes]:
+    """Return ``sources`` extended with the content of every file that a problem refers to, by path."""
     return {**{path: read_document(Path(path)) for path in {problem.path for problem in problems}}, **sources}
 
 
-def run_test_file(document: TestDocument, *, strict: bool) -> Rehearsal:
+def run_test_file(document: TestDocument, *, strict: bool) -> ScenarioTestReport:
+    """Run every test of a scenario test file, and return the results and the objectives that no test makes fail."""
     from meshkit_chaos.campaign.rehearsal import rehearse, untested  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.report.rehearsal import Rehearsal  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.report.scenario_test_results import ScenarioTestReport  # noqa: PLC0415  # start-up time
 
     results = []
     with tempfile.TemporaryDirectory(dir=short_lived_folder(), prefix="meshkit-chaos-test-") as folder:
@@ -76,7 +78,7 @@ def run_test_file(document: TestDocument, *, strict: bool) -> Rehearsal:
     missing = untested(scenarios, results)
     if not results:
         logger.warning("nothing was tested")
-    return Rehearsal(
+    return ScenarioTestReport(
         path=str(document.path),
         results=tuple(results),
         untested=missing,
@@ -86,11 +88,11 @@ def run_test_file(document: TestDocument, *, strict: bool) -> Rehearsal:
 
 
 def _pairs(document: TestDocument) -> Iterator[tuple[ScenarioTest, Scenario]]:
-    """Each test with each scenario that it is about, in the order of the document."""
-    from meshkit_chaos.scenario.load_tests import scenarios_of  # noqa: PLC0415  # start-up time
+    """Yield each test with each scenario that it applies to, in file order."""
+    from meshkit_chaos.scenario.load_tests import tested_scenarios  # noqa: PLC0415  # start-up time
 
     for test in document.tests.tests:
-        about = scenarios_of(test, document.scenarios.scenarios)
+        about = tested_scenarios(test, document.scenarios.scenarios)
         if test.record is not None:
             about = (_recorded(test, document),)
         for scenario in about:
@@ -98,8 +100,11 @@ def _pairs(document: TestDocument) -> Iterator[tuple[ScenarioTest, Scenario]]:
 
 
 def _recorded(test: ScenarioTest, document: TestDocument) -> Scenario:
-    """The scenario of today by which a recorded run is judged again."""
-    from meshkit_chaos.journal.reading import read_record  # noqa: PLC0415  # start-up time
+    """Return the current version of the scenario against which a test's recorded run is evaluated.
+
+    Raises UsageError if the recording is damaged or belongs to another scenario.
+    """
+    from meshkit_chaos.journal.record_reader import read_record  # noqa: PLC0415  # start-up time
 
     place = f"{document.path}:{test.line}"
     assert test.record is not None

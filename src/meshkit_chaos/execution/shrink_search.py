@@ -27,7 +27,7 @@ FAILING = "failing.yaml"
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class FailedRun:
-    """The run that failed, and the objective that it is about."""
+    """A failed run, and the missed objective that the reduced scenario must still miss."""
 
     folder: Path
     started: ev.RunStarted
@@ -44,7 +44,7 @@ class FailedRun:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ShrinkOptions:
-    """Where the search runs and what limits it, as the options of ``meshkit-chaos shrink`` describe them."""
+    """The environment and the limits of a search, as the options of ``meshkit-chaos shrink`` describe them."""
 
     out: Path
     environment: str
@@ -94,7 +94,11 @@ def shrink_run(failed: FailedRun, options: ShrinkOptions, *, stopped: Callable[[
 
 
 def read_failed_run(place: Path, objective: str | None) -> FailedRun:
-    from meshkit_chaos.journal.reading import read_record  # noqa: PLC0415  # start-up time
+    """Load a failed run and choose the objective to reproduce: ``objective``, or by default the first missed one.
+
+    Raises UsageError if the run did not miss that objective, or missed none.
+    """
+    from meshkit_chaos.journal.record_reader import read_record  # noqa: PLC0415  # start-up time
     from meshkit_chaos.judge.judge import judge  # noqa: PLC0415  # start-up time
 
     record = read_record(place)
@@ -113,14 +117,18 @@ def read_failed_run(place: Path, objective: str | None) -> FailedRun:
 
 
 def _missed(verdict: Verdict) -> list[str]:
-    from meshkit_chaos.judge.repeats import objective_verdicts  # noqa: PLC0415  # start-up time
+    """Return the ids of the objectives that failed in a run."""
+    from meshkit_chaos.judge.repeat_decision import objective_verdicts  # noqa: PLC0415  # start-up time
 
     return [name for name, said in objective_verdicts(verdict).items() if said == "fail"]
 
 
 def _prepare(out: Path, failed: FailedRun, *, resume: bool) -> None:
-    """Make the folder, with the scenario of the failed run as a document. Raises UsageError for one that is in use."""
-    from meshkit_chaos.scenario.to_yaml import written_scenario  # noqa: PLC0415  # start-up time
+    """Create ``out`` and write the failed run's scenario into it.
+
+    Raises UsageError if ``out`` cannot be written, or is not empty and the search is not being resumed.
+    """
+    from meshkit_chaos.scenario.to_yaml import scenario_to_yaml  # noqa: PLC0415  # start-up time
 
     if not resume and out.exists() and (not out.is_dir() or any(out.iterdir())):
         raise UsageError(
@@ -129,19 +137,22 @@ def _prepare(out: Path, failed: FailedRun, *, resume: bool) -> None:
         )
     try:
         out.mkdir(parents=True, exist_ok=True)
-        (out / FAILING).write_text(written_scenario(failed.scenario, environment=None), encoding="utf-8")
+        (out / FAILING).write_text(scenario_to_yaml(failed.scenario, environment=None), encoding="utf-8")
     except OSError as error:
         raise UsageError(f"{out} cannot be written: {error.strerror}", hint="choose another directory with --out") from error
 
 
 def _given(started: ev.RunStarted) -> dict[str, str]:
-    """The variables that the failed run was given, for an environment that is deployed again."""
+    """Return the ``--var`` values of the recorded run if it deployed its own environment, and otherwise nothing."""
     environment = started.plan.environment
     return {name: environment.vars[name] for name in environment.given} if started.deployed else {}
 
 
 def recorded_environment(started: ev.RunStarted) -> str:
-    """The environment of the run: the document that it named, or the id of the one that was up."""
+    """Return the environment of a recorded run: the path of its file, or the id of the running environment.
+
+    Raises UsageError if the file no longer exists.
+    """
     if not started.deployed:
         return started.environment_id
     path = Path(started.plan.environment.path)
@@ -154,6 +165,7 @@ def recorded_environment(started: ev.RunStarted) -> str:
 
 
 def _open(file: Path, where: str, variables: dict[str, str], *, allow: bool) -> RunTarget:
+    """Open the environment for a scenario file as a run target, without progress output and without waiting."""
     from meshkit_chaos.execution.invocation import open_place  # noqa: PLC0415  # start-up time
     from meshkit_chaos.execution.targets import Talk  # noqa: PLC0415  # start-up time
     from meshkit_chaos.slo import Duration  # noqa: PLC0415  # start-up time
@@ -162,7 +174,7 @@ def _open(file: Path, where: str, variables: dict[str, str], *, allow: bool) -> 
 
 
 def _reduced_to(failed: FailedRun, description: EnvironmentDescription) -> Scenario:
-    """The scenario about the one objective. Raises CannotRun where it cannot be written as a document."""
+    """Return the failed run's scenario with only the missed objective. Raises CannotRun if that scenario is not valid."""
     from meshkit_chaos.campaign.reducing import about_only  # noqa: PLC0415  # start-up time
 
     scenario = about_only(failed.scenario, failed.objective)
@@ -175,11 +187,14 @@ def _reduced_to(failed: FailedRun, description: EnvironmentDescription) -> Scena
 
 
 def _unsound(scenario: Scenario, description: EnvironmentDescription, *, admitted: frozenset[str] | None) -> str | None:
-    """What keeps a form from being a document: a problem (but for warnings that are ``admitted``), or that it says less."""
-    from meshkit_chaos.scenario.load import load_scenarios  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.scenario.to_yaml import written_scenario  # noqa: PLC0415  # start-up time
+    """Return why the scenario is invalid or does not survive a YAML round trip, or None if it is valid.
 
-    loaded = load_scenarios(written_scenario(scenario, environment=None).encode(), path="smaller.yaml", environment=description)
+    Warnings count as problems unless their rule is in ``allowed_rules``. If that is None, all warnings are allowed.
+    """
+    from meshkit_chaos.scenario.load import load_scenarios  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.scenario.to_yaml import scenario_to_yaml  # noqa: PLC0415  # start-up time
+
+    loaded = load_scenarios(scenario_to_yaml(scenario, environment=None).encode(), path="smaller.yaml", environment=description)
     for problem in loaded.problems:
         if problem.severity == "error" or (admitted is not None and problem.rule not in admitted):
             return f"{problem.message} [{problem.rule}]"
@@ -191,10 +206,14 @@ def _unsound(scenario: Scenario, description: EnvironmentDescription, *, admitte
 
 
 def _unless(stopped: Callable[[], str], ask: Callable[[Scenario], bool]) -> Callable[[Scenario], bool]:
-    """After a signal that no run heard the search ends, and what was found is kept."""
+    """Wrap ``predicate`` so that it ends the search once ``stopped`` returns a reason.
+
+    This handles a signal that arrives between runs. The best result so far is kept.
+    """
     from meshkit_chaos.campaign.shrinking import Stopped  # noqa: PLC0415  # start-up time
 
     def asked(form: Scenario) -> bool:
+        """Apply the wrapped predicate to a candidate scenario, or end the search if a stop was requested."""
         if reason := stopped():
             raise Stopped(reason, over=True)
         return ask(form)
@@ -203,15 +222,16 @@ def _unless(stopped: Callable[[], str], ask: Callable[[Scenario], bool]) -> Call
 
 
 def _soundness(scenario: Scenario, place: RunTarget, seed: int) -> Callable[[Scenario], bool]:
-    """Whether a form lints as clean as the scenario itself, still breaks something, and can be planned."""
+    """Return a predicate for whether a candidate scenario can be planned and has no more lint problems than ``scenario``."""
     from meshkit_chaos.plan import make_plan  # noqa: PLC0415  # start-up time
     from meshkit_chaos.scenario.load import load_scenarios  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.scenario.to_yaml import written_scenario  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.scenario.to_yaml import scenario_to_yaml  # noqa: PLC0415  # start-up time
 
-    text = written_scenario(scenario, environment=None).encode()
+    text = scenario_to_yaml(scenario, environment=None).encode()
     admitted = frozenset(found.rule for found in load_scenarios(text, path="", environment=place.description).problems)
 
     def sound(form: Scenario) -> bool:
+        """Return whether a candidate scenario has no new lint problems and can be planned."""
         if _unsound(form, place.description, admitted=admitted) is not None:
             return False
         try:
@@ -224,6 +244,7 @@ def _soundness(scenario: Scenario, place: RunTarget, seed: int) -> Callable[[Sce
 
 
 def _attempts(failed: FailedRun, place: RunTarget, out: Path, *, execute: Execute, error: float, **limits: Any) -> Attempts:
+    """Create the object that executes and records the runs of a shrink search in ``out``."""
     from meshkit_chaos.campaign.attempts import Attempts, SearchStarted  # noqa: PLC0415  # start-up time
     from meshkit_chaos.clock import SystemClock  # noqa: PLC0415  # start-up time
 
@@ -239,7 +260,10 @@ def _attempts(failed: FailedRun, place: RunTarget, out: Path, *, execute: Execut
 
 
 def _campaign(failed: FailedRun, place: RunTarget, out: Path, execute: Execute) -> Campaign:
-    """What every run is made like: the same seed and moment, so that only the mesh is left to chance."""
+    """Return the campaign template for the search's runs.
+
+    It reuses the failed run's seed and injection offset, so that only the system under test varies.
+    """
     from meshkit_chaos.campaign.campaign import Campaign  # noqa: PLC0415  # start-up time
     from meshkit_chaos.execution.targets import environment_class  # noqa: PLC0415  # start-up time
 
@@ -250,7 +274,7 @@ def _campaign(failed: FailedRun, place: RunTarget, out: Path, execute: Execute) 
         environment_class=environment_class(place.description),
         capabilities=place.capabilities,
         seed=failed.seed,
-        moment=failed.started.plan.moment if failed.started.plan.aimed else None,  # what was drawn is drawn again
+        moment=failed.started.plan.moment if failed.started.plan.aimed else None,  # the seed reproduces a random offset
         subject=failed.started.subject,
         selection=(failed.scenario.id,),
         file=str(out / FAILING),
@@ -261,21 +285,23 @@ def _campaign(failed: FailedRun, place: RunTarget, out: Path, execute: Execute) 
 
 
 class _Quiet:
-    """The search tells what came of the runs."""
+    """A campaign listener that only warns about scenarios that cannot run. The search logs its own progress."""
 
     def began(self, scenario: Scenario, number: int) -> None: ...
     def judged(self, verdict: Verdict) -> None: ...
     def refused(self, scenario: Scenario, reason: str) -> None:
+        """Warn that a scenario cannot run, and why."""
         logger.warning(f"  {scenario.id} cannot run: {reason}")
 
 
 class _Told:
-    """Says how the search goes, one line a decision."""
+    """A listener that logs the progress of a shrink search, with one line for each decision."""
 
     def __init__(self, attempts: Attempts) -> None:
         self._attempts = attempts
 
     def measured(self, failures: int, runs: int, test: SequentialTest | None) -> None:
+        """Log the failure rate of the original scenario, and the statistical test that the search will use."""
         from meshkit_chaos.campaign.sequential import rate_told  # noqa: PLC0415  # start-up time
 
         logger.info(f"the original scenario: {rate_told(failures, runs)}")
@@ -283,5 +309,6 @@ class _Told:
             logger.info(test.sentence())
 
     def decided(self, what: str, kept: bool, failures: int, runs: int) -> None:
+        """Log whether a simplified scenario still fails, and in how many of its runs."""
         sign = "✓ still fails" if kept else "✗ no longer  "
         logger.info(f"{self._attempts.made:4} runs  {sign}  {failures} of {runs}  {what}")

@@ -1,4 +1,4 @@
-"""Where runs happen: the composition root that turns an environment description into something a plan can run on."""
+"""The run targets that deploy or simulate an environment for each run, and the wiring that all run targets share."""
 
 from __future__ import annotations
 
@@ -13,26 +13,39 @@ from typing import Final, NotRequired, Protocol, TypedDict, Unpack
 
 from meshkit_chaos.campaign.campaign import RunOf
 from meshkit_chaos.clock import Clock, SystemClock
-from meshkit_chaos.environments.kinds.driver import EnvironmentRequest, driver_of, refuse_lacking
-from meshkit_chaos.environments.logs import LOGS
-from meshkit_chaos.environments.permission import NOTHING, Allowed, CommandUse, allowed, commands_in, commands_of, refuse
+from meshkit_chaos.environments.command_allowlist import (
+    NO_COMMANDS,
+    Allowlist,
+    CommandUse,
+    build_allowlist,
+    environment_commands,
+    reject_commands,
+    scenario_commands,
+)
+from meshkit_chaos.environments.kinds.driver import (
+    EnvironmentRequest,
+    load_driver,
+    require_complete_plugin,
+    require_supported_faults,
+)
+from meshkit_chaos.environments.member_logs import LOGS
 from meshkit_chaos.environments.protocol import Environment, asked_from
-from meshkit_chaos.environments.resolving import platform_name, with_variables
-from meshkit_chaos.environments.secrets import HIDES_NOTHING, Redactor, Secrets
-from meshkit_chaos.environments.virtual_time import VirtualClock, VirtualTimeLoop, run_virtually
+from meshkit_chaos.environments.secrets import NULL_REDACTOR, Redactor, Secrets
+from meshkit_chaos.environments.template_values import platform_name, with_variables
+from meshkit_chaos.environments.virtual_time import VirtualClock, VirtualTimeLoop, run_in_virtual_time
 from meshkit_chaos.errors import CannotRun
 from meshkit_chaos.execution.metric_sources import annotator_for, connection_for
 from meshkit_chaos.execution.reports import prepare_documents
 from meshkit_chaos.journal.store import Reader
-from meshkit_chaos.measure.annotations import Annotator
-from meshkit_chaos.measure.machine import LocalMachine, MachineSource
+from meshkit_chaos.measure.grafana_annotations import Annotator
+from meshkit_chaos.measure.machine_load import LocalMachine, MachineSource
 from meshkit_chaos.measure.sampler import Sampler
-from meshkit_chaos.network.clients import refuse_unreadable
+from meshkit_chaos.network.http_clients import require_usable_certificates
 from meshkit_chaos.plan import Capabilities, Plan, capabilities_of
 from meshkit_chaos.run.engine import CollectLogs
-from meshkit_chaos.run.run_process import run_in_process
-from meshkit_chaos.run.runner import Order, run_once
-from meshkit_chaos.run.watchdog import Then
+from meshkit_chaos.run.runner import RunRequest, run_once
+from meshkit_chaos.run.runner_process import run_in_process
+from meshkit_chaos.run.watchdog import FollowUpCommand
 from meshkit_chaos.scenario.environment import EnvironmentDescription
 from meshkit_chaos.scenario.model import Scenario
 from meshkit_chaos.slo import Duration
@@ -41,38 +54,52 @@ _USUAL_ROUND = Duration(200 * 10**6)
 
 
 class RunTarget(Protocol):
-    """Somewhere a campaign can run. ``execute`` is what the campaign calls for each run."""
+    """An environment in which a campaign can run. The campaign calls ``execute`` for each run."""
 
     @property
     def description(self) -> EnvironmentDescription: ...
     @property
-    def capabilities(self) -> Capabilities: ...
-    @property
-    def redactor(self) -> Redactor: ...
-    def permit(self, scenarios: Sequence[Scenario], *, allow: bool) -> None:
-        """Raises CannotRun for commands of the environment or the scenarios that the operator did not allow."""
+    def capabilities(self) -> Capabilities:
+        """The members, actions and other features that the environment offers to scenarios."""
         ...
 
-    def execute(self, plan: Plan, run: RunOf) -> None: ...
-    def close(self) -> None: ...
+    @property
+    def redactor(self) -> Redactor:
+        """The redactor that hides the environment's secrets in output."""
+        ...
+
+    def permit(self, scenarios: Sequence[Scenario], *, allow: bool) -> None:
+        """Authorise the commands of the environment and the scenarios.
+
+        Raises CannotRun if there are any and ``allow`` is false.
+        """
+        ...
+
+    def execute(self, plan: Plan, run: RunOf) -> None:
+        """Execute one run of the plan, and record it in the run's directory."""
+        ...
+
+    def close(self) -> None:
+        """Release everything that the target holds between runs."""
+        ...
 
 
 @dataclass(slots=True, kw_only=True)
 class Talk:
-    """Who reads the journals of the runs as they are written, and what is said at a second signal."""
+    """The callbacks that follow a run: readers of its journal entries, and a handler for a second interrupt signal."""
 
     readers: tuple[Reader, ...] = ()
     on_second_signal: Callable[[], None] = field(default=lambda: None)
 
     def run_in_process(self, work: Callable[[], None], run: RunOf) -> None:
-        """Execute a run on real members in a process of its own, and follow it."""
+        """Call ``work`` in a child process to execute a run on real members, and pass its journal entries to the readers."""
         run_in_process(
             work, run.folder, readers=self.readers, on_second_signal=self.on_second_signal, meanwhile=prepare_documents
         )
 
 
 def environment_class(description: EnvironmentDescription) -> str:
-    """An explicit name plus a digest of kind, member count and platform: runs of one class can be compared."""
+    """Return the class name plus a digest of the kind, member count and platform. Runs of one class are comparable."""
     facts = f"{description.kind}/{len(description.members)}/{platform_name()}"
     return f"{description.class_name}-{hashlib.sha256(facts.encode()).hexdigest()[:8]}"
 
@@ -81,14 +108,15 @@ MACHINE: Final = "MESHKIT_CHAOS_MACHINE"
 
 
 def machine_of(environment: Environment, description: EnvironmentDescription) -> MachineSource | None:
-    """Where its members run, if that is here. Of a mesh that others run nobody knows which processes are its own.
+    """Return the source of this machine's load measurements, or None if the members are not known to run here.
 
-    None also where people say that the machine is to excuse nothing: on one that is always busy nothing would ever be decided.
+    Also return None if MESHKIT_CHAOS_MACHINE is "ignored". Without that setting, every run on a permanently busy machine would
+    be inconclusive.
     """
     if os.environ.get(MACHINE) == "ignored":
         return None
-    driver = driver_of(description)
-    return LocalMachine(driver.pid_finder(environment)) if driver.runs_here(description) else None
+    driver = load_driver(description)
+    return LocalMachine(driver.build_pid_finder(environment)) if driver.has_local_members(description) else None
 
 
 def sampler_for(
@@ -99,7 +127,7 @@ def sampler_for(
     *,
     machine: MachineSource | None = None,
 ) -> Sampler:
-    """What a plan measures, in its environment."""
+    """Build the sampler that measures the plan's indicators in the environment."""
     metrics = plan.environment.metrics
     return Sampler(
         indicators=plan.scenario.indicators,
@@ -110,7 +138,7 @@ def sampler_for(
         check=environment.check,
         check_from=partial(asked_from, environment),
         clock=clock,
-        client=environment.client() if driver_of(plan.environment).needs_own_client(plan.environment) else None,
+        client=environment.client() if load_driver(plan.environment).needs_environment_client(plan.environment) else None,
         tls=(plan.environment.tls, Path(plan.environment.path).parent),
         external=connection_for(plan.environment, environment, clock),
         annotator=annotator,
@@ -118,11 +146,12 @@ def sampler_for(
     )
 
 
-def order_for(plan: Plan, environment: Environment, clock: Clock, run: RunOf, **rest: Unpack[Rest]) -> Order:
-    """What is run, with all that the places have in common."""
+def order_for(plan: Plan, environment: Environment, clock: Clock, run: RunOf, **rest: Unpack[Rest]) -> RunRequest:
+    """Build the complete input for one run from the settings that all run targets share and the target's own fields."""
+    require_complete_plugin(environment, plan.environment.kind)
     annotator = annotator_for(plan.environment, environment, clock)
     machine = machine_of(environment, plan.environment)
-    return Order(
+    return RunRequest(
         run=run.run,
         plan=plan,
         folder=run.folder,
@@ -132,13 +161,13 @@ def order_for(plan: Plan, environment: Environment, clock: Clock, run: RunOf, **
         repeat=run.repeat,
         make_sampler=lambda: sampler_for(plan, environment, clock, annotator, machine=machine),
         readers=(annotator.read,) if annotator is not None else (),
-        watched=driver_of(plan.environment).watched,
+        watched=load_driver(plan.environment).watched,
         **rest,
     )
 
 
 class Rest(TypedDict):
-    """What differs between the places."""
+    """The fields of a run's input that differ between run targets."""
 
     deployed: bool
     environment_id: str
@@ -146,47 +175,55 @@ class Rest(TypedDict):
     collect_logs: NotRequired[CollectLogs]
     redactor: NotRequired[Redactor]
     leases: NotRequired[tuple[int, ...]]
-    then: NotRequired[Then]
+    follow_up: NotRequired[FollowUpCommand]
 
 
 class DeployedPlace:
-    """Each run deploys its own mesh, and nothing of it is left afterwards.
+    """A run target that deploys a new environment for each run and removes it afterwards.
 
-    ``refusal``: why nothing can be deployed; every run is then announced, not begun, and recorded with that reason.
+    ``deploy_error`` is the reason why nothing can be deployed. Each run is then recorded with that reason and not started.
     """
 
     def __init__(
         self, description: EnvironmentDescription, given: dict[str, str], talk: Talk, *, refusal: CannotRun | None = None
     ) -> None:
-        self.description = with_variables(description, given)  # a wrong --var is an error before anything starts
+        self.description = with_variables(description, given)  # reject an invalid --var before anything starts
         self.capabilities = capabilities_of(description)
         self._given = given
         self._talk = talk
         self._refusal = refusal
         self._possible = False
-        self._may_run: Allowed = NOTHING
-        refuse_unreadable(description.tls, Path(description.path).parent)
-        secrets = Secrets.of(description)
-        secrets.refuse_missing()
+        self._may_run: Allowlist = NO_COMMANDS
+        require_usable_certificates(description.tls, Path(description.path).parent)
+        secrets = Secrets.from_description(description)
+        secrets.require_all()
         self.redactor = secrets.redactor
 
     def permit(self, scenarios: Sequence[Scenario], *, allow: bool) -> None:
-        self._may_run = permitted((*commands_of(self.description, pulled_by=scenarios), *commands_in(scenarios)), allow=allow)
+        """Authorise the commands of the environment and the scenarios.
+
+        Raises CannotRun if there are any and ``allow`` is false.
+        """
+        self._may_run = permitted(
+            (*environment_commands(self.description, used_by=scenarios), *scenario_commands(scenarios)), allow=allow
+        )
 
     def execute(self, plan: Plan, run: RunOf) -> None:
+        """Check that this machine supports the environment and the plan, and execute one run in a child process."""
         if self._refusal is not None:
             raise self._refusal
-        driver = driver_of(self.description)
+        driver = load_driver(self.description)
         if not self._possible:
-            driver.refuse_impossible(self.description)
+            driver.require_deployable(self.description)
             self._possible = True
-        refuse_lacking(plan)
+        require_supported_faults(plan)
         self._talk.run_in_process(partial(self._run, plan, run), run)
 
     def _run(self, plan: Plan, run: RunOf) -> None:
-        driver, clock = driver_of(self.description), SystemClock()
+        """Deploy the environment, execute one run on it, and tear it down."""
+        driver, clock = load_driver(self.description), SystemClock()
         request = _request(self.description, run, given=self._given, may_run=self._may_run)
-        environment = driver.planned(replace(request, plan=plan))
+        environment = driver.prepare_deployment(replace(request, plan=plan))
         order = order_for(
             plan,
             environment,
@@ -201,22 +238,25 @@ class DeployedPlace:
         asyncio.run(run_and_close(order, clock))
 
     def close(self) -> None:
-        """Nothing is held between runs."""
+        """Do nothing, because no resources are held between runs."""
 
 
-def _request(description: EnvironmentDescription, run: RunOf, *, given: dict[str, str], may_run: Allowed) -> EnvironmentRequest:
-    """For an environment that lives and ends with one run."""
+def _request(
+    description: EnvironmentDescription, run: RunOf, *, given: dict[str, str], may_run: Allowlist
+) -> EnvironmentRequest:
+    """Return the request for an environment that exists only for one run."""
     return EnvironmentRequest(
         description=description,
         folder=run.folder / "environment",
         id=description.name,
         marker=run.run,
-        given=given,
+        variables=given,
         may_run=may_run,
     )
 
 
-async def run_and_close(order: Order, clock: Clock) -> None:
+async def run_and_close(order: RunRequest, clock: Clock) -> None:
+    """Execute one run, and close its environment even if the run fails."""
     try:
         await run_once(order, clock)
     finally:
@@ -224,28 +264,29 @@ async def run_and_close(order: Order, clock: Clock) -> None:
 
 
 class SimulatedPlace:
-    """Runs in virtual time; nothing outside this process exists."""
+    """A run target that simulates the environment in virtual time, inside this process."""
 
     def __init__(self, description: EnvironmentDescription, given: dict[str, str], talk: Talk) -> None:
         self.description = with_variables(description, given)
         self.capabilities = capabilities_of(description)
         self._given = given
         self._talk = talk
-        self.redactor = HIDES_NOTHING  # a simulated mesh is given no secret
+        self.redactor = NULL_REDACTOR  # a simulated environment has no secrets
 
     def permit(self, scenarios: Sequence[Scenario], *, allow: bool) -> None:
-        """A simulated mesh runs no command: a probe that needs one could only ever be bad there."""
+        """Raise CannotRun if a scenario uses commands. A simulation runs none, so a probe that needs one would always fail."""
         del allow
-        if uses := commands_in(scenarios):
+        if uses := scenario_commands(scenarios):
             raise CannotRun(
                 f"a simulated environment cannot run commands, such as {uses[0]}", hint="choose a real environment with --env"
             )
 
     def execute(self, plan: Plan, run: RunOf) -> None:
+        """Execute one run against a new simulated environment, in virtual time."""
         loop = VirtualTimeLoop()
         clock = VirtualClock(loop)
-        request = _request(self.description, run, given=self._given, may_run=NOTHING)
-        environment = driver_of(self.description).in_virtual_time(request, clock)
+        request = _request(self.description, run, given=self._given, may_run=NO_COMMANDS)
+        environment = load_driver(self.description).create_simulation(request, clock)
         order = order_for(
             plan,
             environment,
@@ -255,14 +296,17 @@ class SimulatedPlace:
             environment_id=self.description.name,
             environment_folder="environment",
         )
-        run_virtually(loop, run_and_close(replace(order, readers=self._talk.readers), clock))
+        run_in_virtual_time(loop, run_and_close(replace(order, readers=self._talk.readers), clock))
 
     def close(self) -> None:
-        """Nothing is held between runs."""
+        """Do nothing, because no resources are held between runs."""
 
 
-def permitted(uses: tuple[CommandUse, ...], *, allow: bool) -> Allowed:
-    """Exactly these commands, if they are allowed. Raises CannotRun that shows them all."""
+def permitted(uses: tuple[CommandUse, ...], *, allow: bool) -> Allowlist:
+    """Return permission to run exactly these commands.
+
+    Raises CannotRun, listing them, if there are any and ``allow`` is false.
+    """
     if not allow:
-        refuse(uses)
-    return allowed(uses)
+        reject_commands(uses)
+    return build_allowlist(uses)

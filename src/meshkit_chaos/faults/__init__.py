@@ -4,24 +4,9 @@ This package contains only data and pure functions.
 """
 
 from meshkit_chaos.faults.catalogue import CATALOGUE, nearest
-from meshkit_chaos.faults.conditions import (
-    CONDITION_NAMES,
-    Condition,
-    ConditionName,
-    CpuLimit,
-    DescriptorLimit,
-    DiskFill,
-    IoLimit,
-    MemoryLimit,
-    MovedClock,
-    NamedLever,
-    OtherCertificate,
-    ProcessHit,
-    Reading,
-    condition_name,
-)
-from meshkit_chaos.faults.fault import Aim, Calls, Effect, Fault, States
-from meshkit_chaos.faults.levers import (
+from meshkit_chaos.faults.definition import Aim, Calls, Effect, Fault, States
+from meshkit_chaos.faults.link_policy import SWITCH, Distribution, LinkPolicy, PacketCounts, Packets, beyond_netem
+from meshkit_chaos.faults.member_actions import (
     FIRST_LEVERS,
     LEVER_NAMES,
     Impose,
@@ -41,7 +26,22 @@ from meshkit_chaos.faults.levers import (
     Unshape,
     lever_name,
 )
-from meshkit_chaos.faults.links import SWITCH, Distribution, LinkPolicy, PacketCounts, Packets, beyond_netem
+from meshkit_chaos.faults.member_conditions import (
+    CONDITION_NAMES,
+    Condition,
+    ConditionName,
+    CpuLimit,
+    DescriptorLimit,
+    DiskFill,
+    IoLimit,
+    MemoryLimit,
+    MovedClock,
+    NamedLever,
+    OtherCertificate,
+    ProcessHit,
+    Reading,
+    condition_name,
+)
 from meshkit_chaos.faults.parameters import (
     Parameter,
     ParameterType,
@@ -52,7 +52,7 @@ from meshkit_chaos.faults.parameters import (
     rate_text,
     size_text,
 )
-from meshkit_chaos.faults.spelling import meant
+from meshkit_chaos.faults.value_suggestions import meant
 
 __all__ = [
     "CATALOGUE",

@@ -16,11 +16,11 @@ from meshkit_chaos.entry_points import is_installed, load_plugin
 from meshkit_chaos.errors import PluginError
 from meshkit_chaos.faults.certificates import CERTIFICATE_FAULTS
 from meshkit_chaos.faults.clocks import CLOCK_FAULTS
-from meshkit_chaos.faults.fault import Fault
-from meshkit_chaos.faults.named import NAMED_FAULTS
+from meshkit_chaos.faults.custom_actions import NAMED_FAULTS
+from meshkit_chaos.faults.definition import Fault
 from meshkit_chaos.faults.network import NETWORK_FAULTS
-from meshkit_chaos.faults.pressure import PRESSURE_FAULTS
 from meshkit_chaos.faults.processes import PROCESS_FAULTS
+from meshkit_chaos.faults.resource_pressure import PRESSURE_FAULTS
 
 BUILT_IN_FAULTS: Final[Mapping[str, Fault]] = MappingProxyType(
     {
@@ -71,7 +71,7 @@ def _plugin_fault(kind: str) -> Fault | PluginError | None:
         return error
 
 
-_ALIKE: Final = 0.5
+_MIN_SIMILARITY: Final = 0.5
 
 
 def nearest(kind: str) -> str | None:
@@ -81,10 +81,10 @@ def nearest(kind: str) -> str | None:
     """
     words = {*re.split(r"[-_ ]", kind.lower())}
 
-    def likeness(known: str) -> tuple[int, float]:
-        same = words & {*known.split("-")}
-        return len(same), difflib.SequenceMatcher(None, kind, known).ratio()
+    def similarity(known: str) -> tuple[int, float]:
+        common = words & {*known.split("-")}
+        return len(common), difflib.SequenceMatcher(None, kind, known).ratio()
 
-    best = max(CATALOGUE, key=likeness)
-    same, alike = likeness(best)
-    return best if same or alike >= _ALIKE else None
+    best = max(CATALOGUE, key=similarity)
+    shared_words, ratio = similarity(best)
+    return best if shared_words or ratio >= _MIN_SIMILARITY else None

@@ -4,14 +4,19 @@ from __future__ import annotations
 
 from typing import Final
 
-from meshkit_chaos.faults.conditions import OtherCertificate, Reading, WrongCertificate
-from meshkit_chaos.faults.fault import Aim, Fault
+from meshkit_chaos.faults.condition_builders import (
+    ReadingCheck,
+    make_condition_effect,
+    make_condition_inject,
+    make_condition_revert,
+)
+from meshkit_chaos.faults.definition import Aim, Fault
 from meshkit_chaos.faults.figures import Figure
-from meshkit_chaos.faults.imposing import Lack, imposed, imposing, lifting
+from meshkit_chaos.faults.member_conditions import CertificateVariant, OtherCertificate, Reading
 from meshkit_chaos.faults.parameters import Parameter
 from meshkit_chaos.slo import Duration
 
-_REFUSED_AS: Final[dict[WrongCertificate, frozenset[int]]] = {
+_EXPECTED_VERIFY_CODES: Final[dict[CertificateVariant, frozenset[int]]] = {
     "expired": frozenset({10}),
     "rotated": frozenset({0}),
     "wrong-name": frozenset({62, 64}),
@@ -34,7 +39,7 @@ _RESTART: Final = Parameter(
 _AGO: Final = Parameter(
     name="ago", type="duration", default="1h", minimum=1, maximum=365 * 86400, doc="How long ago the certificate expired."
 )
-_BELIEVES: Final = Parameter(
+_TRUSTS: Final = Parameter(
     name="believes",
     type="choice",
     choices=("both", "new"),
@@ -44,14 +49,14 @@ _BELIEVES: Final = Parameter(
 )
 
 
-def _fault(kind: str, what: WrongCertificate, summary: str, effect: str, *more: Parameter) -> Fault:
+def _certificate_fault(kind: str, variant: CertificateVariant, summary: str, effect: str, *more: Parameter) -> Fault:
     """Define a fault that replaces a member's certificate with the given variant."""
 
     def condition(aim: Aim) -> OtherCertificate:
         """Build the certificate replacement that an injection's parameters describe."""
         given = aim.parameters
         return OtherCertificate(
-            what=what,
+            what=variant,
             ago=aim.duration("ago") if "ago" in given else Duration(0),
             believes="new" if given.get("believes") == "new" else "both",
             restart=aim.flag("restart"),
@@ -61,11 +66,11 @@ def _fault(kind: str, what: WrongCertificate, summary: str, effect: str, *more: 
     return Fault(
         kind=kind,
         summary=summary,
-        inject=imposing(condition),
-        revert=lifting("replace-certificate", may_end_it=True),
+        inject=make_condition_inject(condition),
+        revert=make_condition_revert("replace-certificate", restart=True),
         pulls=("replace-certificate",),
         undone_by=("lift", "start"),
-        effect=imposed("replace-certificate", _lack(what)),
+        effect=make_condition_effect("replace-certificate", _make_certificate_check(variant)),
         effect_doc=f"a new TLS handshake returns the new certificate, and {effect}",
         example=f"- fault: {kind}\n  target: {{count: 1}}\n  with: {{reconnect: true}}\n  hold: 10s",
         parameters=(*more, _RECONNECT, _RESTART),
@@ -76,55 +81,55 @@ def _fault(kind: str, what: WrongCertificate, summary: str, effect: str, *more: 
     )
 
 
-def _lack(what: WrongCertificate) -> Lack:
+def _make_certificate_check(variant: CertificateVariant) -> ReadingCheck:
     """Return a function that verifies that a member serves this certificate variant, and that clients react as expected."""
 
-    def lack(aim: Aim, reading: Reading) -> str | None:
+    def check(aim: Aim, reading: Reading) -> str | None:
         """Return why the new certificate has not taken effect, or None if it has."""
         if Figure.CERTIFICATE_SERVED not in reading.measured:
             return "the member does not accept TLS handshakes on the port set in `certificates`"
         if not reading.measured[Figure.CERTIFICATE_SERVED]:
-            cure = (
+            advice = (
                 ""
                 if aim.flag("restart")
                 else "; if the server reads its certificate only at startup, add `with: {restart: true}`"
             )
-            return f"new TLS handshakes still return the old certificate{cure}"
-        refusal = int(reading.measured[Figure.CERTIFICATE_ERROR])
+            return f"new TLS handshakes still return the old certificate{advice}"
+        verify_code = int(reading.measured[Figure.CERTIFICATE_ERROR])
         return (
             None
-            if refusal in _REFUSED_AS[what]
-            else f"clients reject the certificate for a different reason (OpenSSL error {refusal})"
+            if verify_code in _EXPECTED_VERIFY_CODES[variant]
+            else f"clients reject the certificate for a different reason (OpenSSL error {verify_code})"
         )
 
-    return lack
+    return check
 
 
 CERTIFICATE_FAULTS: Final = (
-    _fault(
+    _certificate_fault(
         "certificate-expired",
         "expired",
         "Give the member an expired certificate, as if it had not been renewed.",
         "a client rejects it as expired",
         _AGO,
     ),
-    _fault(
+    _certificate_fault(
         "certificate-rotated",
         "rotated",
         "Give the member a new valid certificate with a new key. This should cause no disruption.",
         "a client accepts it",
     ),
-    _fault(
+    _certificate_fault(
         "wrong-name",
         "wrong-name",
         "Give the member a certificate that was issued for a different host name.",
         "a client rejects it because of its name",
     ),
-    _fault(
+    _certificate_fault(
         "authority-replaced",
         "other-authority",
         "Give the member a certificate from a new certificate authority that the other members do not trust yet.",
         "a client rejects it because its issuer is unknown",
-        _BELIEVES,
+        _TRUSTS,
     ),
 )

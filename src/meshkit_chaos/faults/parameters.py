@@ -23,7 +23,7 @@ _RATE_UNITS: Final = {"bit": 1, "kbit": 10**3, "mbit": 10**6, "gbit": 10**9}
 _SIZE: Final = re.compile(r"\s*(\d+(?:\.\d+)?)\s*(b|kb|mb|gb)\s*")
 _SIZE_UNITS: Final = {"b": 1, "kb": 2**10, "mb": 2**20, "gb": 2**30}
 _NAME: Final = re.compile(r"[a-z0-9][a-z0-9-]{0,63}")
-_WRITTEN: Final = {
+_TYPE_DESCRIPTIONS: Final = {
     "duration": "a duration such as 5s",
     "ratio": "a share such as 5%",
     "rate": "a rate such as 10mbit (bits per second)",
@@ -78,7 +78,7 @@ def names_in(text: str) -> tuple[str, ...]:
     return tuple(dict.fromkeys(name.strip() for name in text.split(",")))
 
 
-_READ: Final[dict[str, Callable[[str], float]]] = {
+_PARSERS: Final[dict[str, Callable[[str], float]]] = {
     "duration": lambda text: Duration.parse(text).seconds,
     "ratio": lambda text: Ratio.parse(text).value,
     "rate": parse_rate,
@@ -87,19 +87,19 @@ _READ: Final[dict[str, Callable[[str], float]]] = {
 """The parser for each parameter type that has a unit."""
 
 
-def _is_pattern(text: str) -> bool:
+def _is_valid_regex(text: str) -> bool:
     try:
         return bool(re.compile(text).pattern)
     except re.error:
         return False
 
 
-_WORDS: Final[dict[str, Callable[[str], object]]] = {
+_TEXT_VALIDATORS: Final[dict[str, Callable[[str], object]]] = {
     "port": _NAME.fullmatch,
     "lever": _NAME.fullmatch,
     "names": lambda text: all(map(_NAME.fullmatch, names_in(text))),
     "program": re.compile(r"[^\s/]+").fullmatch,
-    "pattern": _is_pattern,
+    "pattern": _is_valid_regex,
 }
 """The validator for each parameter type whose values are text and not numbers."""
 
@@ -130,29 +130,29 @@ class Parameter:
     @property
     def has_degrees(self) -> bool:
         """Whether the parameter is numeric, so that its values can be ordered and interpolated."""
-        return self.type not in {"choice", "flag", *_WORDS}
+        return self.type not in {"choice", "flag", *_TEXT_VALIDATORS}
 
     def number(self, value: ParameterValue) -> float:
         """Convert a value to a number in the parameter's unit: seconds, a share, bits per second or bytes.
 
         A choice becomes its index. Raises ValueError for an invalid value.
         """
-        if self.type in _WORDS:
-            if not isinstance(value, str) or not _WORDS[self.type](value):
-                raise ValueError(f"expected {_WRITTEN[self.type]}, got {_told(value)}")
+        if self.type in _TEXT_VALIDATORS:
+            if not isinstance(value, str) or not _TEXT_VALIDATORS[self.type](value):
+                raise ValueError(f"expected {_TYPE_DESCRIPTIONS[self.type]}, got {_describe_value(value)}")
             return 0.0
         if self.type == "flag" and isinstance(value, bool):
             return float(value)
         if self.type == "choice":
             if value not in self.choices:
-                raise ValueError(f"expected one of {', '.join(self.choices)}, got {_told(value)}")
+                raise ValueError(f"expected one of {', '.join(self.choices)}, got {_describe_value(value)}")
             return float(self.choices.index(str(value)))
-        if isinstance(value, str) and self.type in _READ:
-            return _READ[self.type](value)
-        if isinstance(value, str | bool) or self.type in {*_READ, "flag"}:
-            raise ValueError(f"expected {_WRITTEN[self.type]}, got {_told(value)}")
+        if isinstance(value, str) and self.type in _PARSERS:
+            return _PARSERS[self.type](value)
+        if isinstance(value, str | bool) or self.type in {*_PARSERS, "flag"}:
+            raise ValueError(f"expected {_TYPE_DESCRIPTIONS[self.type]}, got {_describe_value(value)}")
         if self.type == "integer" and value != int(value):
-            raise ValueError(f"expected {_WRITTEN[self.type]}, got {_told(value)}")
+            raise ValueError(f"expected {_TYPE_DESCRIPTIONS[self.type]}, got {_describe_value(value)}")
         return value
 
     def reason_against(self, value: ParameterValue) -> str | None:
@@ -162,9 +162,9 @@ class Parameter:
         except ValueError as error:
             return str(error)
         if self.minimum is not None and number < self.minimum:
-            return f"{_shown(value)} is below the minimum of {self.written(self.minimum)}"
+            return f"{_format_value(value)} is below the minimum of {self.written(self.minimum)}"
         if self.maximum is not None and number > self.maximum:
-            return f"{_shown(value)} is above the maximum of {self.written(self.maximum)}"
+            return f"{_format_value(value)} is above the maximum of {self.written(self.maximum)}"
         return None
 
     def written(self, number: float) -> str:
@@ -206,11 +206,11 @@ class Parameter:
         return f"{low} or more" if low else f"at most {high}" if high else ""
 
 
-def _shown(value: ParameterValue) -> str:
+def _format_value(value: ParameterValue) -> str:
     return f"{value:g}" if isinstance(value, float) else str(value)
 
 
-def _told(value: ParameterValue) -> str:
+def _describe_value(value: ParameterValue) -> str:
     """Describe a value with its type for an error message, such as "the number 3"."""
     if isinstance(value, bool):
         return f"the boolean {str(value).lower()}"

@@ -6,20 +6,20 @@ from collections.abc import Iterable, Iterator
 
 from msgspec import Struct
 
-from meshkit_chaos.gate.belonging import of_its_branch
-from meshkit_chaos.gate.decide import decide
+from meshkit_chaos.gate.branch_scenarios import restrict_to_branch
 from meshkit_chaos.gate.decision import BLOCKED, Decision
-from meshkit_chaos.gate.evidence import gather
+from meshkit_chaos.gate.evidence import gather_evidence
 from meshkit_chaos.gate.policy import Policy
-from meshkit_chaos.gate.standing import Forms
-from meshkit_chaos.gate.subject import Subject
-from meshkit_chaos.history.clusters import build_of, cluster_of, same_round
-from meshkit_chaos.history.memory import AsOf
-from meshkit_chaos.history.model import Ask, HistoryReader, PastInvocation
-from meshkit_chaos.judge.phrases import counted
+from meshkit_chaos.gate.policy_evaluation import decide
+from meshkit_chaos.gate.relaxed_scenarios import ScenarioSources
+from meshkit_chaos.gate.release_candidate import Subject
+from meshkit_chaos.history.cluster_results import build_labels, cluster_of, is_same_fanout
+from meshkit_chaos.history.data_model import HistoryReader, PastInvocation, ResultQuery
+from meshkit_chaos.history.in_memory import HistoryAsOf
+from meshkit_chaos.text_formatting import format_count
 
 
-class Replayed(Struct, frozen=True, kw_only=True):
+class ReplayedDecision(Struct, frozen=True, kw_only=True):
     """A past invocation, and the decision that the policy would have made about its build right afterwards."""
 
     invocation: str
@@ -34,11 +34,11 @@ class Backtest(Struct, frozen=True, kw_only=True):
     ``unknown``: the number of invocations that were skipped because they do not identify a build.
     """
 
-    replayed: tuple[Replayed, ...]
+    replayed: tuple[ReplayedDecision, ...]
     unknown: int
 
     @property
-    def blocked(self) -> tuple[Replayed, ...]:
+    def blocked(self) -> tuple[ReplayedDecision, ...]:
         """The replayed invocations for which the gate would have been closed."""
         return tuple(one for one in self.replayed if not one.decision.open)
 
@@ -47,7 +47,7 @@ class Backtest(Struct, frozen=True, kw_only=True):
         """A one-line summary of how many invocations would have been blocked, and why."""
         blocked = self.blocked
         real = sum(one.decision.exit_code == BLOCKED for one in blocked)
-        share = f"would have blocked {len(blocked)} of {counted(len(self.replayed), 'invocation')}"
+        share = f"would have blocked {len(blocked)} of {format_count(len(self.replayed), 'invocation')}"
         why = (
             f": {real} because of a failure or a regression, {len(blocked) - real} because of missing results"
             if blocked
@@ -57,58 +57,58 @@ class Backtest(Struct, frozen=True, kw_only=True):
         return share + why + apart
 
 
-def backtest(
-    reader: HistoryReader, policy: Policy, *, since: int | None, before: int | None, forms: Forms | None = None
+def run_backtest(
+    reader: HistoryReader, policy: Policy, *, since: int | None, before: int | None, sources: ScenarioSources | None = None
 ) -> Backtest:
     """Replay a policy, without overrides, over every invocation in a time range.
 
     ``sources`` shows which scenarios each branch had at the time.
     """
     replayed, unknown = [], 0
-    for invocation in reversed(_last_of_rounds(reader.invocations(since=since, before=before))):
-        subject = _subject(reader, invocation)
+    for invocation in reversed(_last_of_each_fanout(reader.invocations(since=since, before=before))):
+        subject = _invocation_subject(reader, invocation)
         if not subject.known(policy.match):
             unknown += 1
             continue
         # Results carry the start time of their invocation, so all of them are visible one nanosecond later.
         now = invocation.at + 1
-        then = AsOf(reader, now)
-        evidence = gather(then, policy, subject, now=now)
+        past_reader = HistoryAsOf(reader, now)
+        evidence = gather_evidence(past_reader, policy, subject, now=now)
         decision = decide(policy, evidence, subject=subject, now=now)
-        if forms is not None and not decision.open:  # read records only when needed
-            evidence = of_its_branch(evidence, then, policy, subject, forms)
+        if sources is not None and not decision.open:  # read records only when needed
+            evidence = restrict_to_branch(evidence, past_reader, policy, subject, sources)
             decision = decide(policy, evidence, subject=subject, now=now)
         replayed.append(
-            Replayed(invocation=invocation.invocation, at=invocation.at, subject=invocation.subject, decision=decision)
+            ReplayedDecision(invocation=invocation.invocation, at=invocation.at, subject=invocation.subject, decision=decision)
         )
     return Backtest(replayed=tuple(replayed), unknown=unknown)
 
 
-def _last_of_rounds(invocations: Iterable[PastInvocation]) -> list[PastInvocation]:
+def _last_of_each_fanout(invocations: Iterable[PastInvocation]) -> list[PastInvocation]:
     """Keep only the last invocation of each build that fanned out to several clusters.
 
     The gate is checked once, after the last cluster has run. Input and output are newest first.
     """
     found = []
     last: dict[frozenset[tuple[str, str]], PastInvocation] = {}
-    for one in invocations:
-        build = frozenset(build_of(one).items())
+    for invocation in invocations:
+        build = frozenset(build_labels(invocation).items())
         later = last.get(build)
-        if later is None or cluster_of(one) in ("", cluster_of(later)) or not same_round(one, later):
-            last[build] = one
-            found.append(one)
+        if later is None or cluster_of(invocation) in ("", cluster_of(later)) or not is_same_fanout(invocation, later):
+            last[build] = invocation
+            found.append(invocation)
     return found
 
 
-def _subject(reader: HistoryReader, invocation: PastInvocation) -> Subject:
+def _invocation_subject(reader: HistoryReader, invocation: PastInvocation) -> Subject:
     """Return the build that an invocation tested: its subject labels and the binaries that its runs deployed."""
-    return Subject(pairs=invocation.subject, digests=tuple(sorted(set(_binaries(reader, invocation)))))
+    return Subject(pairs=invocation.subject, digests=tuple(sorted(set(_deployed_digests(reader, invocation)))))
 
 
-def _binaries(reader: HistoryReader, invocation: PastInvocation) -> Iterator[str]:
+def _deployed_digests(reader: HistoryReader, invocation: PastInvocation) -> Iterator[str]:
     """Yield the digests of the binaries that an invocation's runs deployed."""
-    asked = Ask(scenarios=invocation.announced, since=invocation.at, before=invocation.at + 1)
-    for result in reader.results(asked):
+    query = ResultQuery(scenarios=invocation.announced, since=invocation.at, before=invocation.at + 1)
+    for result in reader.results(query):
         if result.invocation == invocation.invocation:
             for run in result.runs:
                 yield from run.binaries.values()

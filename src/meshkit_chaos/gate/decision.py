@@ -15,7 +15,7 @@ from meshkit_chaos.gate.overrides import Override
 from meshkit_chaos.gate.policy import Match, Mode
 from meshkit_chaos.judge.verdict import VerdictName
 
-Code = Literal[
+ItemCode = Literal[
     "passed",
     "waived",
     "failed",
@@ -36,9 +36,9 @@ Code = Literal[
     "nothing-blocking",
     "subject-unknown",
 ]
-GOOD: Final[frozenset[Code]] = frozenset({"passed", "waived"})
-EVIDENCE: Final[frozenset[Code]] = frozenset({"failed", "regression"})
-Refusal = Literal[
+PASSING_CODES: Final[frozenset[ItemCode]] = frozenset({"passed", "waived"})
+FAILURE_CODES: Final[frozenset[ItemCode]] = frozenset({"failed", "regression"})
+RejectionCode = Literal[
     "",
     "expired",
     "revoked",
@@ -87,7 +87,7 @@ class Comparison(Struct, frozen=True, kw_only=True):
     sentence: str
 
     @property
-    def blind(self) -> bool:
+    def underpowered(self) -> bool:
         """Whether there are too few runs to detect a regression, however bad the results are."""
         return self.least > self.level
 
@@ -105,7 +105,7 @@ class Item(Struct, frozen=True, kw_only=True):
     requirement: str
     scenario: str
     mode: Mode
-    code: Code
+    code: ItemCode
     sentence: str
     remedy: str = ""
     title: str = ""
@@ -125,7 +125,7 @@ class Item(Struct, frozen=True, kw_only=True):
     @property
     def blocks(self) -> bool:
         """Whether this item keeps the gate closed."""
-        return self.mode == "blocking" and self.code not in GOOD
+        return self.mode == "blocking" and self.code not in PASSING_CODES
 
 
 class OverrideUse(Struct, frozen=True, kw_only=True):
@@ -136,7 +136,7 @@ class OverrideUse(Struct, frozen=True, kw_only=True):
     id: str
     scenario: str
     objective: str
-    refusal: Refusal
+    refusal: RejectionCode
     sentence: str
     identity: str = ""
     digest: str = ""

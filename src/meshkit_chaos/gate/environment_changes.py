@@ -11,11 +11,11 @@ import re
 from collections.abc import Iterator
 from typing import Final
 
-from meshkit_chaos.gate.demands import RULES
+from meshkit_chaos.gate.scenario_strictness import STRICTNESS_RULES
 from meshkit_chaos.scenario.environment import EnvironmentDescription
 
-CLASS: Final = "`class`"
-METRIC_NAMES: Final = "`metrics.names`"
+CLASS_KEY: Final = "`class`"
+METRIC_NAMES_KEY: Final = "`metrics.names`"
 """Like ``CLASS_KEY``, an entry of ``describe_missing_tooling`` that never requires other system settings."""
 _CAPABILITIES: Final = ("network", "clock", "disk", "certificates", "tls")
 """Keys without which some faults or probes are rejected."""
@@ -40,25 +40,27 @@ def _member_values(environment: EnvironmentDescription, key: str) -> set[object]
     return {frozenset(value.items()) if isinstance(value, dict) else value for value in values}
 
 
-def same_programs(one: EnvironmentDescription, other: EnvironmentDescription) -> bool:
+def runs_same_programs(first: EnvironmentDescription, second: EnvironmentDescription) -> bool:
     """Return whether two environments run the same programs, whatever their settings."""
-    programs = [{member.command[:1] for member in environment.members} for environment in (one, other)]
-    return one.kind == other.kind and programs[0] == programs[1]
+    programs = [{member.command[:1] for member in environment.members} for environment in (first, second)]
+    return first.kind == second.kind and programs[0] == programs[1]
 
 
-def missing_means(required: EnvironmentDescription, own: EnvironmentDescription, scenario_text: str) -> tuple[str, ...]:
+def describe_missing_tooling(
+    required: EnvironmentDescription, own: EnvironmentDescription, scenario_text: str
+) -> tuple[str, ...]:
     """List the keys that ``own`` must copy from ``required``, so that a scenario file runs and its result counts."""
-    missing = list(dict.fromkeys((*_less_strict(required, own), *_less_capable(required, own, scenario_text))))
+    missing = list(dict.fromkeys((*_less_strict_keys(required, own), *_missing_capability_keys(required, own, scenario_text))))
     if missing:  # the copied keys may refer to these
         for key in ("vars", "joined", "secrets"):
             missing += (f"`{key}.{name}`" for name in getattr(required, key) if name not in getattr(own, key))
     return tuple(missing)
 
 
-def _less_strict(required: EnvironmentDescription, own: EnvironmentDescription) -> Iterator[str]:
+def _less_strict_keys(required: EnvironmentDescription, own: EnvironmentDescription) -> Iterator[str]:
     """Yield the environment keys in which ``own`` is less strict than ``required``."""
     keys = {"class_name": "class", "settings": required.kind}
-    for field, rule in RULES[EnvironmentDescription].items():
+    for field, rule in STRICTNESS_RULES[EnvironmentDescription].items():
         wanted, present = getattr(required, field), getattr(own, field)
         if not rule(wanted, present):
             continue
@@ -70,7 +72,9 @@ def _less_strict(required: EnvironmentDescription, own: EnvironmentDescription) 
             yield f"`{keys.get(field, field)}`"
 
 
-def _less_capable(required: EnvironmentDescription, own: EnvironmentDescription, scenario_text: str) -> Iterator[str]:
+def _missing_capability_keys(
+    required: EnvironmentDescription, own: EnvironmentDescription, scenario_text: str
+) -> Iterator[str]:
     """Yield the environment keys that the scenario file may need and that ``own`` lacks or sets differently."""
     if not scenario_text:
         return
@@ -82,6 +86,6 @@ def _less_capable(required: EnvironmentDescription, own: EnvironmentDescription,
     if required.metrics is not None and own.metrics is not None:
         lacks_names = own.metrics.names and (not required.metrics.names or {*required.metrics.names} - {*own.metrics.names})
         if lacks_names:
-            yield METRIC_NAMES
+            yield METRIC_NAMES_KEY
         if own.metrics.exposition not in ("", required.metrics.exposition):
             yield "`metrics.exposition`"

@@ -11,37 +11,37 @@ from typing import Final
 
 from msgspec import Struct, structs
 
-from meshkit_chaos.gate.against import Against, called, held_against
-from meshkit_chaos.gate.demands import Eased
-from meshkit_chaos.gate.mending import LATELY, spread
-from meshkit_chaos.gate.nights import first_of
+from meshkit_chaos.gate.attributed_failures import AttributedFailure, find_attributed_failures, results_under_id
+from meshkit_chaos.gate.fix_confirmation import DEFAULT_FAILURE_LIMIT, results_with_offsets
+from meshkit_chaos.gate.night_counts import first_night_start
+from meshkit_chaos.gate.nightly_schedule import last_due_time, missing_clusters
 from meshkit_chaos.gate.overrides import is_glob
 from meshkit_chaos.gate.policy import Policy, Requirement
 from meshkit_chaos.gate.relabelling import LaterLabels, no_later_labels, relabelled_failures
-from meshkit_chaos.gate.scenario_files import Defined, ScenarioFiles
-from meshkit_chaos.gate.schedule import expected, silent_clusters
-from meshkit_chaos.gate.selecting import exercises, named, only_simulated, selected
-from meshkit_chaos.gate.subject import LEAST, Subject
-from meshkit_chaos.history.clusters import cluster_of, only_in
-from meshkit_chaos.history.model import Ask, HistoryReader, PastInvocation, PastScenario
-from meshkit_chaos.history.renaming import other_names
+from meshkit_chaos.gate.release_candidate import MIN_HASH_LENGTH, Subject
+from meshkit_chaos.gate.scenario_files import DefinedScenario, ScenarioFiles
+from meshkit_chaos.gate.scenario_selection import counts_as_exercise, explicit_scenarios, is_simulated_result, select_scenarios
+from meshkit_chaos.gate.scenario_strictness import RelaxedScenario
+from meshkit_chaos.history.cluster_results import cluster_of, restrict_to_cluster
+from meshkit_chaos.history.data_model import HistoryReader, PastInvocation, PastScenario, ResultQuery
+from meshkit_chaos.history.scenario_renames import related_ids
 from meshkit_chaos.judge.verdict import VerdictName
-from meshkit_chaos.scenario.names import any_same
+from meshkit_chaos.scenario.names import have_common_name
 from meshkit_chaos.slo import Duration
 
 LOOKBACK: Final = Duration.parse("14d")
 """How far back invocations, and results matched by digest, are searched, unless a ``fresh`` setting is longer."""
-BY_DIGEST: Final = 30
+MAX_DIGEST_RESULTS: Final = 30
 """The number of newest results per scenario that are searched for a digest. A commit's results have no limit."""
-FAILURES: Final = 10
+MAX_FAILURES: Final = 10
 """The number of failures read per scenario, however old, so that newer builds cannot hide one."""
-TRAIL: Final = 20
-_WHOLE: Final = 40
-EARLIER: Final = 5
+TRAIL_LENGTH: Final = 20
+_FULL_HASH_LENGTH: Final = 40
+MAX_EARLIER_RESULTS: Final = 5
 """The number of earlier results that show a scenario's usual definition if no protected branch has run it."""
-BASELINE_RESULTS: Final = 200
-BASELINE_IN_CLUSTER: Final = 30
-EXERCISED_BY_CLASS: Final = 30
+MAX_BASELINE_RESULTS: Final = 200
+MAX_CLUSTER_BASELINE_RESULTS: Final = 30
+MAX_EXERCISE_RESULTS: Final = 30
 """The number of results searched for a module's last test with a fault in the policy's environment class."""
 
 
@@ -86,13 +86,13 @@ class Evidence(Struct, frozen=True, kw_only=True):
     seen_failing: frozenset[str]
     set_aside: dict[str, tuple[PastScenario, ...]] = {}
     simulated: frozenset[str] = frozenset()
-    eased: dict[str, Eased] = {}
+    eased: dict[str, RelaxedScenario] = {}
     weaker: frozenset[tuple[str, str]] = frozenset()
     """The invocation and scenario of each result that was less strict than required. Their runs are not counted."""
     unread: tuple[str, ...] = ()
     held_to_git: bool = False
     """Whether records are compared with the scenario definitions on a protected branch."""
-    against: dict[str, tuple[Against, ...]] = {}
+    against: dict[str, tuple[AttributedFailure, ...]] = {}
     nights: dict[str, tuple[PastScenario, ...]] = {}
     not_there: tuple[str, ...] = ()
     belongs: str = ""
@@ -108,7 +108,7 @@ class Evidence(Struct, frozen=True, kw_only=True):
     """Values of ``--env`` in ``trail`` that a checkout of the build cannot use."""
     unpinned: dict[str, PastScenario] = {}
     """By scenario, a pass that is stored under a movable name of the commit."""
-    with_env_option: dict[tuple[str, str], dict[str, Defined]] = {}
+    with_env_option: dict[tuple[str, str], dict[str, DefinedScenario]] = {}
     """By file and scenario, and then by each ``--env`` that was used: the scenario with what such a run must restore."""
     misplaced: dict[str, str] = {}
     """By scenario, why a pass that was recorded for the build tested another commit's settings."""
@@ -116,7 +116,7 @@ class Evidence(Struct, frozen=True, kw_only=True):
     """Notes on runs that count, although their settings differ from the build's environment file."""
 
 
-def gather(
+def gather_evidence(
     reader: HistoryReader,
     policy: Policy,
     subject: Subject,
@@ -127,58 +127,62 @@ def gather(
 ) -> Evidence:
     """Query the history for everything that a decision about a build needs."""
     known = reader.known()
-    recent = reader.invocations(since=_horizon(policy, now))
-    by_name = _by_commit(reader, subject)
+    recent = reader.invocations(since=_lookback_start(policy, now))
+    by_name = _load_commit_results(reader, subject)
     by_commit = tuple(one for one in by_name if subject.tested_by(one, "commit"))
-    unknown = _unknown(recent, subject, {one.scenario for one in (*known, *by_commit)})
+    unknown = _find_unknown_scenarios(recent, subject, {one.scenario for one in (*known, *by_commit)})
     pruned = tuple(one for one in reader.pruned_failures() if subject.tested_by(one, policy.match))
-    labelled = (*known, *by_commit, *pruned, *_labelled(reader, policy, known))
+    labelled = (*known, *by_commit, *pruned, *_load_protected_labels(reader, policy, known))
     defined = {one.scenario.id for one in files.defined} if files else set()
     labels = [one.labels for one in files.defined] if files else []
-    renamed = other_names((*labelled, *labels, *(one.labels for one in ((*files.renames, *files.on_trunk) if files else ()))))
+    renamed = related_ids((*labelled, *labels, *(one.labels for one in ((*files.renames, *files.on_trunk) if files else ()))))
     labels += (one for one in labelled if one.scenario not in defined)
     failures = [one for one in (*by_commit, *pruned) if one.verdict == "fail"]
     labels += failures  # removing a tag cancels no failure
     labels += relabelled_failures(failures, policy, files, results=by_commit, later_labels=later_labels, other_ids=renamed)
     unknown = tuple(name for name in unknown if name not in defined)
-    asked = tuple(
-        SelectedScenarios(requirement=one, scenarios=_on_branch(one, selected(one, labels, unknown=unknown), files, renamed))
+    selections = tuple(
+        SelectedScenarios(
+            requirement=one, scenarios=_add_trunk_selection(one, select_scenarios(one, labels, unknown=unknown), files, renamed)
+        )
         for one in policy.requirements
     )
-    every = tuple(dict.fromkeys(name for one in asked for name in one.scenarios))
-    every = _with_others(every, renamed) if files else every  # the build may have run a scenario under another id
-    names = {name: renamed[name] for name in every if name in renamed}
-    failing = _failing(reader, policy, _with_others(every, names))
-    found = _of_subject(reader, policy, subject, by_commit=by_commit, failing=failing, scenarios=every, now=now)
-    tested = _by_scenario(one for one in found if one.counts)
-    against = held_against(subject, policy.match, found=found, pruned=pruned, failing=failing, names=names)
-    suspects = tuple(name for name in every if name in against or not _plainly_good(tested.get(name, ())))
+    scenarios = tuple(dict.fromkeys(name for one in selections for name in one.scenarios))
+    scenarios = (
+        _with_other_ids(scenarios, renamed) if files else scenarios
+    )  # the build may have run a scenario under another id
+    names = {name: renamed[name] for name in scenarios if name in renamed}
+    failing = _load_failures(reader, policy, _with_other_ids(scenarios, names))
+    found = _load_build_results(reader, policy, subject, by_commit=by_commit, failing=failing, scenarios=scenarios, now=now)
+    tested = _group_by_scenario(one for one in found if one.counts)
+    against = find_attributed_failures(subject, policy.match, found=found, pruned=pruned, failing=failing, names=names)
+    suspects = tuple(name for name in scenarios if name in against or not _all_real_results_pass(tested.get(name, ())))
     failed = {one.scenario for one in (*failing, *pruned)}
-    at = expected(policy.nightly, now=now) if policy.nightly else None
-    came = _nightlies(reader, policy, at, now=now)
+    at = last_due_time(policy.nightly, now=now) if policy.nightly else None
+    nightlies = _load_nightly_invocations(reader, policy, at, now=now)
     return Evidence(
-        asked=asked,
+        asked=selections,
         tested=tested,
-        set_aside=_by_scenario(one for one in found if not one.counts),
-        vanished=_vanished(reader, subject, recent, found=found),
-        trail=_trail(reader, suspects, tested, asked),
-        baseline=_baseline(reader, policy, subject, asked=asked, renamed=renamed, now=now),
-        exercised=_exercised(reader, policy, known, now=now),
+        set_aside=_group_by_scenario(one for one in found if not one.counts),
+        vanished=_find_vanished_results(reader, subject, recent, found=found),
+        trail=_load_trail(reader, suspects, tested, selections),
+        baseline=_load_baseline(reader, policy, subject, selections=selections, renamed=renamed, now=now),
+        exercised=_last_exercised_times(reader, policy, known, now=now),
         nightly_expected=at,
-        nightly_came=bool(came),
-        nightly_silent=silent_clusters(policy.nightly, came) if policy.nightly else (),
-        seen_failing=frozenset(name for name in every if not failed.isdisjoint((name, *names.get(name, ())))),
+        nightly_came=bool(nightlies),
+        nightly_silent=missing_clusters(policy.nightly, nightlies) if policy.nightly else (),
+        seen_failing=frozenset(name for name in scenarios if not failed.isdisjoint((name, *names.get(name, ())))),
         simulated=frozenset(one.invocation for one in found if one.simulated),
         against=against,
-        nights=_nights(reader, asked, names, now=now),
+        nights=_load_recent_nights(reader, selections, names, now=now),
         names=names,
         files=files,
-        lost_shards=_lost_shards(by_commit, files),
-        unpinned={one.scenario: one for one in by_name if one.verdict == "pass" and subject.may_be(one)},
+        lost_shards=_find_lost_shards(by_commit, files),
+        unpinned={one.scenario: one for one in by_name if one.verdict == "pass" and subject.matches_movable_name(one)},
     )
 
 
-def _on_branch(
+def _add_trunk_selection(
     requirement: Requirement, names: tuple[str, ...], files: ScenarioFiles | None, renamed: Mapping[str, tuple[str, ...]]
 ) -> tuple[str, ...]:
     """Add the scenarios that a requirement selects on the trunk, under the ids that they have on a release branch."""
@@ -190,12 +194,12 @@ def _on_branch(
         """Return the id that a trunk scenario has on the build's branch."""
         return name if name in own else next((one for one in renamed.get(name, ()) if one in own - trunk), name)
 
-    there = map(own_id, selected(requirement, (one.labels for one in files.on_trunk)))
-    ids = (own_id(name) if name in named(requirement) else name for name in names)
-    return tuple(dict.fromkeys((*ids, *(name for name in there if name in own))))
+    from_trunk = map(own_id, select_scenarios(requirement, (one.labels for one in files.on_trunk)))
+    ids = (own_id(name) if name in explicit_scenarios(requirement) else name for name in names)
+    return tuple(dict.fromkeys((*ids, *(name for name in from_trunk if name in own))))
 
 
-def _lost_shards(results: Sequence[PastScenario], files: ScenarioFiles | None) -> tuple[str, ...]:
+def _find_lost_shards(results: Sequence[PastScenario], files: ScenarioFiles | None) -> tuple[str, ...]:
     """Describe the shards without a result, for scenario files outside git.
 
     A run without shards makes up for a lost shard. Missing clusters are left to the requirements to check.
@@ -218,95 +222,118 @@ def tested_branches(evidence: Evidence) -> tuple[str, ...]:
     return tuple(dict.fromkeys(name for one in newest if (name := one.subject.get("branch"))))
 
 
-def _with_others(scenarios: Iterable[str], names: Mapping[str, tuple[str, ...]]) -> tuple[str, ...]:
+def _with_other_ids(scenarios: Iterable[str], names: Mapping[str, tuple[str, ...]]) -> tuple[str, ...]:
     """Return the scenario ids together with every other id that those scenarios have had."""
     return tuple(dict.fromkeys(other for name in scenarios for other in (name, *names.get(name, ()))))
 
 
-def _trail(
+def _load_trail(
     reader: HistoryReader,
     suspects: tuple[str, ...],
     tested: dict[str, tuple[PastScenario, ...]],
-    asked: tuple[SelectedScenarios, ...],
+    selections: tuple[SelectedScenarios, ...],
 ) -> dict[str, tuple[PastScenario, ...]]:
     """Load each suspect scenario's results of any build, up to the newest result of this build.
 
     Later results cannot explain that result, so they are left out.
     """
     until: dict[int | None, list[str]] = {}
-    asks = []
+    queries = []
     for name in suspects:
         own = tested.get(name)
         until.setdefault(own[0].at + 1 if own else None, []).append(name)
-        failed = next((one for one in own or () if one.verdict == "fail"), None)
+        failed = next((selection for selection in own or () if selection.verdict == "fail"), None)
         if failed is not None and cluster_of(failed):  # one night of many clusters fills the whole trail
-            asks.append(only_in(cluster_of(failed), Ask(scenarios=(name,), before=failed.at + 1, newest=TRAIL)))
+            queries.append(
+                restrict_to_cluster(
+                    cluster_of(failed), ResultQuery(scenarios=(name,), before=failed.at + 1, newest=TRAIL_LENGTH)
+                )
+            )
     lacking: dict[str, dict[str, None]] = {}
-    for one in asked:
-        for cluster, name in product(one.requirement.clusters, one.scenarios):
+    for selection in selections:
+        for cluster, name in product(selection.requirement.clusters, selection.scenarios):
             if cluster not in map(cluster_of, tested.get(name, ())):
                 lacking.setdefault(cluster, {})[name] = None
     # Earlier runs in a cluster show which environment a suggested command must use there.
-    asks += [only_in(cluster, Ask(scenarios=tuple(names), newest=EARLIER)) for cluster, names in lacking.items()]
-    asks += [Ask(scenarios=tuple(names), before=before, newest=TRAIL) for before, names in until.items()]
-    return _by_scenario({(one.invocation, one.scenario): one for ask in asks for one in reader.results(ask)}.values())
+    queries += [
+        restrict_to_cluster(cluster, ResultQuery(scenarios=tuple(names), newest=MAX_EARLIER_RESULTS))
+        for cluster, names in lacking.items()
+    ]
+    queries += [ResultQuery(scenarios=tuple(names), before=before, newest=TRAIL_LENGTH) for before, names in until.items()]
+    return _group_by_scenario(
+        {
+            (selection.invocation, selection.scenario): selection for query in queries for selection in reader.results(query)
+        }.values()
+    )
 
 
-def _nights(
+def _load_recent_nights(
     reader: HistoryReader,
-    asked: tuple[SelectedScenarios, ...],
+    selections: tuple[SelectedScenarios, ...],
     renamed: Mapping[str, tuple[str, ...]],
     *,
     now: int,
 ) -> dict[str, tuple[PastScenario, ...]]:
     """Load the results of recent nights for the scenarios whose earlier failures can block the build."""
-    with_limit = {name for one in asked if one.requirement.failures for name in one.scenarios}
-    limits = [one.requirement.failures or LATELY for one in asked if one.scenarios]
+    with_limit = {name for one in selections if one.requirement.failures for name in one.scenarios}
+    limits = [one.requirement.failures or DEFAULT_FAILURE_LIMIT for one in selections if one.scenarios]
     if not limits:
         return {}
-    since = min(first_of(limit, now=now) for limit in limits)
+    since = min(first_night_start(limit, now=now) for limit in limits)
     pruned = [one for one in reader.pruned_failures() if one.at >= since]
 
-    def said(names: Iterable[str], *verdicts: VerdictName) -> dict[str, tuple[PastScenario, ...]]:
+    def load_results(names: Iterable[str], *verdicts: VerdictName) -> dict[str, tuple[PastScenario, ...]]:
         """Load the recent results with these verdicts, by scenario, including pruned failures and former ids."""
         found = reader.results(
-            Ask(scenarios=_with_others(tuple(names), renamed), since=since, verdicts=verdicts, invalidated=True)
+            ResultQuery(scenarios=_with_other_ids(tuple(names), renamed), since=since, verdicts=verdicts, invalidated=True)
         )
-        return _by_scenario(one for name in names for one in called(name, (*found, *pruned), (name, *renamed.get(name, ()))))
+        return _group_by_scenario(
+            one for name in names for one in results_under_id(name, (*found, *pruned), (name, *renamed.get(name, ())))
+        )
 
-    every = dict.fromkeys(name for one in asked for name in one.scenarios)
-    failed = said(every, "fail")  # most scenarios have no failures, so their passes are never loaded
-    counting = [name for name in every if name in with_limit or spread(failed.get(name, ()))]
-    return said(counting, "pass", "fail") if counting else {}
+    every = dict.fromkeys(name for one in selections for name in one.scenarios)
+    failed = load_results(every, "fail")  # most scenarios have no failures, so their passes are never loaded
+    counting = [name for name in every if name in with_limit or results_with_offsets(failed.get(name, ()))]
+    return load_results(counting, "pass", "fail") if counting else {}
 
 
-def _by_commit(reader: HistoryReader, subject: Subject) -> tuple[PastScenario, ...]:
+def _load_commit_results(reader: HistoryReader, subject: Subject) -> tuple[PastScenario, ...]:
     """Load the results of the build's commit under any spelling. A short hash is matched against all stored commits."""
     given = subject.commit.lower()
-    short = LEAST <= len(given) < _WHOLE and not subject.aliases
+    short = MIN_HASH_LENGTH <= len(given) < _FULL_HASH_LENGTH and not subject.aliases
     stated = {one.subject.get("commit", "") for one in reader.invocations()} if short else set[str]()
-    found = (reader.results(Ask(subject={"commit": name}, invalidated=True)) for name in subject.spellings(stated))
+    found = (
+        reader.results(ResultQuery(subject={"commit": name}, invalidated=True)) for name in subject.commit_spellings(stated)
+    )
     return tuple(one for results in found for one in results)
 
 
-def _labelled(reader: HistoryReader, policy: Policy, known: tuple[PastScenario, ...]) -> Iterable[PastScenario]:
+def _load_protected_labels(reader: HistoryReader, policy: Policy, known: tuple[PastScenario, ...]) -> Iterable[PastScenario]:
     """Yield results that show the labels that scenarios have on protected branches.
 
     This stops a build from removing a scenario from a requirement by relabelling it. Only scenarios whose newest labels exclude
     them from a requirement are looked up. If no protected branch has results, earlier results are used.
     """
     by_label = [one for one in policy.requirements if one.tags or one.modules or one.severity]
-    out = tuple(dict.fromkeys(one.scenario for one in known if any(not selected(asked, [one]) for asked in by_label)))
+    unselected = tuple(
+        dict.fromkeys(
+            one.scenario for one in known if any(not select_scenarios(requirement, [one]) for requirement in by_label)
+        )
+    )
     for branch in policy.trunks:
-        found = reader.results(Ask(scenarios=out, subject={"branch": branch}, newest=1, invalidated=True)) if out else ()
+        found = (
+            reader.results(ResultQuery(scenarios=unselected, subject={"branch": branch}, newest=1, invalidated=True))
+            if unselected
+            else ()
+        )
         yield from found
-        told = {one.scenario for one in found}
-        out = tuple(name for name in out if name not in told)
-    if out:
-        yield from reader.results(Ask(scenarios=out, newest=EARLIER, invalidated=True))
+        found_ids = {one.scenario for one in found}
+        unselected = tuple(name for name in unselected if name not in found_ids)
+    if unselected:
+        yield from reader.results(ResultQuery(scenarios=unselected, newest=MAX_EARLIER_RESULTS, invalidated=True))
 
 
-def _failing(reader: HistoryReader, policy: Policy, scenarios: tuple[str, ...]) -> tuple[PastScenario, ...]:
+def _load_failures(reader: HistoryReader, policy: Policy, scenarios: tuple[str, ...]) -> tuple[PastScenario, ...]:
     """Load the newest failures of each scenario, from any build.
 
     One failure shows that a scenario can fail, and any of them may match this build by digest.
@@ -314,36 +341,39 @@ def _failing(reader: HistoryReader, policy: Policy, scenarios: tuple[str, ...]) 
     if not scenarios:
         return ()
     return reader.results(
-        Ask(scenarios=scenarios, verdicts=("fail",), newest=FAILURES * policy.cluster_count, invalidated=True)
+        ResultQuery(scenarios=scenarios, verdicts=("fail",), newest=MAX_FAILURES * policy.cluster_count, invalidated=True)
     )
 
 
-def _unknown(recent: tuple[PastInvocation, ...], subject: Subject, known: set[str]) -> tuple[str, ...]:
+def _find_unknown_scenarios(recent: tuple[PastInvocation, ...], subject: Subject, known: set[str]) -> tuple[str, ...]:
     """Return the scenarios that the build's invocations announced, but that have no result at all in the history."""
     announced = (name for one in recent if subject.announced_by(one) for name in one.announced)
     return tuple(dict.fromkeys(name for name in announced if name not in known))
 
 
-def _by_scenario(results: Iterable[PastScenario]) -> dict[str, tuple[PastScenario, ...]]:
+def _group_by_scenario(results: Iterable[PastScenario]) -> dict[str, tuple[PastScenario, ...]]:
     """Group results by scenario id, newest first."""
     found: dict[str, list[PastScenario]] = {}
-    for one in results:
-        found.setdefault(one.scenario, []).append(one)
-    return {name: tuple(sorted(ones, key=lambda one: (one.at, one.invocation), reverse=True)) for name, ones in found.items()}
+    for result in results:
+        found.setdefault(result.scenario, []).append(result)
+    return {
+        name: tuple(sorted(ones, key=lambda result: (result.at, result.invocation), reverse=True))
+        for name, ones in found.items()
+    }
 
 
-def _plainly_good(results: tuple[PastScenario, ...]) -> bool:
+def _all_real_results_pass(results: tuple[PastScenario, ...]) -> bool:
     """Return whether there are results from a real environment, and all of them passed."""
-    real = [one for one in results if not only_simulated(one)]
+    real = [one for one in results if not is_simulated_result(one)]
     return bool(real) and all(one.verdict == "pass" for one in real)
 
 
-def _horizon(policy: Policy, now: int) -> int:
+def _lookback_start(policy: Policy, now: int) -> int:
     """Return the earliest time, in ns, from which the history is searched."""
     return now - max(LOOKBACK.ns, *(one.fresh.ns for one in policy.requirements))
 
 
-def _of_subject(
+def _load_build_results(
     reader: HistoryReader,
     policy: Policy,
     subject: Subject,
@@ -359,9 +389,9 @@ def _of_subject(
     """
     candidates = {(one.invocation, one.scenario): one for one in by_commit}
     if policy.match == "digest" and scenarios:
-        since = _horizon(policy, now)
+        since = _lookback_start(policy, now)
         recent = reader.results(
-            Ask(scenarios=scenarios, since=since, newest=BY_DIGEST * policy.cluster_count, invalidated=True)
+            ResultQuery(scenarios=scenarios, since=since, newest=MAX_DIGEST_RESULTS * policy.cluster_count, invalidated=True)
         )
         candidates |= {(one.invocation, one.scenario): one for one in (*recent, *failing)}
     own = {one.invocation for one in candidates.values() if subject.tested_by(one, policy.match)}
@@ -373,7 +403,7 @@ def _of_subject(
     )
 
 
-def _vanished(
+def _find_vanished_results(
     reader: HistoryReader, subject: Subject, recent: tuple[PastInvocation, ...], *, found: tuple[PastScenario, ...]
 ) -> dict[str, tuple[PastInvocation, ...]]:
     """Return, by scenario, the build's invocations that announced the scenario but have no stored result for it."""
@@ -384,81 +414,91 @@ def _vanished(
         if invocation.invocation not in own and not subject.announced_by(invocation):
             continue
         for name in invocation.announced:
-            if (invocation.invocation, name) not in have and not _elsewhere(reader, invocation, name):
+            if (invocation.invocation, name) not in have and not _has_stored_result(reader, invocation, name):
                 gone[name] = (*gone.get(name, ()), invocation)
     return gone
 
 
-def _elsewhere(reader: HistoryReader, invocation: PastInvocation, scenario: str) -> bool:
+def _has_stored_result(reader: HistoryReader, invocation: PastInvocation, scenario: str) -> bool:
     """Return whether an invocation has a result for a scenario, even one that deployed another build's binaries."""
-    held = reader.results(Ask(scenarios=(scenario,), since=invocation.at, before=invocation.at + 1, invalidated=True))
-    return any(one.invocation == invocation.invocation for one in held)
+    stored = reader.results(ResultQuery(scenarios=(scenario,), since=invocation.at, before=invocation.at + 1, invalidated=True))
+    return any(one.invocation == invocation.invocation for one in stored)
 
 
-def _baseline(
+def _load_baseline(
     reader: HistoryReader,
     policy: Policy,
     subject: Subject,
     *,
-    asked: tuple[SelectedScenarios, ...],
+    selections: tuple[SelectedScenarios, ...],
     renamed: Mapping[str, tuple[str, ...]],
     now: int,
 ) -> dict[str, tuple[PastScenario, ...]]:
     """Load, by scenario, the results of other builds that can serve as the baseline for a regression check."""
-    compared = tuple(dict.fromkeys(name for one in asked if one.requirement.regression for name in one.scenarios))
+    compared = tuple(dict.fromkeys(name for one in selections if one.requirement.regression for name in one.scenarios))
     if policy.regression is None or not compared:
         return {}
     rules = policy.regression.baseline
     before = now - rules.lag.ns if rules.until is None else min(rules.until, now - rules.lag.ns)
-    every = _with_others(compared, renamed)
-    ask = Ask(scenarios=every, subject=rules.subject, verdicts=("pass", "fail"), before=before, newest=BASELINE_RESULTS)
-    asks = (ask, *(only_in(name, structs.replace(ask, newest=BASELINE_IN_CLUSTER)) for name in policy.compared_clusters))
-    found = {(one.invocation, one.scenario): one for each in asks for one in reader.results(each)}.values()
+    every = _with_other_ids(compared, renamed)
+    query = ResultQuery(
+        scenarios=every, subject=rules.subject, verdicts=("pass", "fail"), before=before, newest=MAX_BASELINE_RESULTS
+    )
+    queries = (
+        query,
+        *(
+            restrict_to_cluster(name, structs.replace(query, newest=MAX_CLUSTER_BASELINE_RESULTS))
+            for name in policy.compared_clusters
+        ),
+    )
+    found = {(one.invocation, one.scenario): one for each in queries for one in reader.results(each)}.values()
     others = [one for one in found if not subject.tested_by(one, policy.match)]
-    return _by_scenario(one for name in every for one in called(name, others, (name, *renamed.get(name, ()))))
+    return _group_by_scenario(one for name in every for one in results_under_id(name, others, (name, *renamed.get(name, ()))))
 
 
-def _exercised(reader: HistoryReader, policy: Policy, known: tuple[PastScenario, ...], *, now: int) -> dict[str, int | None]:
+def _last_exercised_times(
+    reader: HistoryReader, policy: Policy, known: tuple[PastScenario, ...], *, now: int
+) -> dict[str, int | None]:
     """Return, by module, when a scenario last tested it with a fault and passed or failed.
 
     Results dated in the future are ignored.
     """
     found = {}
     for module in policy.exercised_within:
-        about = tuple(one.scenario for one in known if any_same([module], one.modules))
-        found[module] = _last_seen(reader, about, policy, before=now + SLACK.ns) if about else None
+        scenarios = tuple(one.scenario for one in known if have_common_name([module], one.modules))
+        found[module] = _last_exercised_at(reader, scenarios, policy, before=now + CLOCK_TOLERANCE.ns) if scenarios else None
     return found
 
 
-def _last_seen(reader: HistoryReader, scenarios: tuple[str, ...], policy: Policy, *, before: int) -> int | None:
+def _last_exercised_at(reader: HistoryReader, scenarios: tuple[str, ...], policy: Policy, *, before: int) -> int | None:
     """Return when any of the scenarios last injected a fault in an environment that the policy accepts.
 
     Only the newest results are searched. Returns None if none of them qualifies.
     """
     wanted = policy.environment_class
-    ask = Ask(
+    query = ResultQuery(
         scenarios=scenarios,
         environment_class="" if is_glob(wanted) else wanted,
         verdicts=("pass", "fail"),
         before=before,
-        newest=EXERCISED_BY_CLASS if wanted else 1,
+        newest=MAX_EXERCISE_RESULTS if wanted else 1,
     )
-    decided = reader.results(ask)
-    if not wanted and not all(exercises(policy, one) for one in decided):
-        decided = reader.results(structs.replace(ask, newest=EXERCISED_BY_CLASS))
-    return max((one.at for one in decided if exercises(policy, one)), default=None)
+    decided = reader.results(query)
+    if not wanted and not all(counts_as_exercise(policy, one) for one in decided):
+        decided = reader.results(structs.replace(query, newest=MAX_EXERCISE_RESULTS))
+    return max((one.at for one in decided if counts_as_exercise(policy, one)), default=None)
 
 
-def _nightlies(reader: HistoryReader, policy: Policy, at: int | None, *, now: int) -> list[PastInvocation]:
+def _load_nightly_invocations(reader: HistoryReader, policy: Policy, due: int | None, *, now: int) -> list[PastInvocation]:
     """Load the invocations that count as the nightly run that was due at ``due``.
 
     Later runs count too: a delayed run, a manual run or the next night's run is equally good evidence.
     """
-    if policy.nightly is None or at is None:
+    if policy.nightly is None or due is None:
         return []
-    held = reader.invocations(since=at - SLACK.ns, before=now + SLACK.ns)
-    return [one for one in held if policy.nightly.counts(one.subject)]
+    invocations = reader.invocations(since=due - CLOCK_TOLERANCE.ns, before=now + CLOCK_TOLERANCE.ns)
+    return [one for one in invocations if policy.nightly.counts(one.subject)]
 
 
-SLACK: Final = Duration.parse("5m")
+CLOCK_TOLERANCE: Final = Duration.parse("5m")
 """The largest expected difference between the clocks of a scheduler and a runner."""

@@ -1,4 +1,4 @@
-"""The gate's documents, from the working tree or from a ref of git."""
+"""Read the gate's policy, overrides, scenarios and decisions, from the working tree or from a git ref."""
 
 from __future__ import annotations
 
@@ -14,26 +14,29 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Sequence
 
     from meshkit_chaos.gate.decision import Decision
+    from meshkit_chaos.gate.override_renewals import OverridesSnapshot
     from meshkit_chaos.gate.overrides import Overrides
     from meshkit_chaos.gate.policy import Policy
-    from meshkit_chaos.gate.renewals import State
-    from meshkit_chaos.gate.standing import Forms
-    from meshkit_chaos.history.index import History
-    from meshkit_chaos.history.plain_reading import PlainHistory
+    from meshkit_chaos.gate.relaxed_scenarios import ScenarioSources
+    from meshkit_chaos.history.repository import History
+    from meshkit_chaos.history.sqlite_reader import ReadOnlyHistory
 
 _FIRST_POLICY: Final = '{version: 1, match: commit, requirements: [{id: all, scenarios: ["*"]}]}'
 
 
 _RECENT_COMMITS = 30
-"""The number of tested commits, the newest, that are looked up to learn whether builds come from this repository."""
+"""How many of the newest tested commits are looked up to determine whether builds come from this repository."""
 
 
 def read_policy(file: Path, ref: str | None) -> Policy:
-    """Raises UsageError where there is none, DocumentError with every problem where it is wrong."""
+    """Load the gate policy from the working tree, or from a git ``ref`` if one is given.
+
+    Raises UsageError if the file is missing, and DocumentError with all problems if it is invalid.
+    """
     from msgspec import structs  # noqa: PLC0415  # start-up time
 
-    from meshkit_chaos.gate.limit_source import own_branch  # noqa: PLC0415  # starts git
-    from meshkit_chaos.gate.load import load_policy  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.gate.limit_source import find_policy_branch  # noqa: PLC0415  # starts git
+    from meshkit_chaos.gate.policy_loader import load_policy  # noqa: PLC0415  # start-up time
 
     if ref is None and not _is_there(file):
         raise UsageError(
@@ -48,16 +51,19 @@ def read_policy(file: Path, ref: str | None) -> Policy:
     loaded = load_policy(data, path=str(file))
     if loaded.value is None:
         raise refused(loaded.problems, {str(file): data})
-    policy = loaded.value.located(folder=str(file.parent), own_branch=own_branch(ref, file.parent))
+    policy = loaded.value.with_location(folder=str(file.parent), own_branch=find_policy_branch(ref, file.parent))
     return structs.replace(policy, path=f"{file} at {commit}") if commit else policy
 
 
 def read_file(file: Path | None, ref: str | None) -> Overrides:
-    """The overrides; none where none were named and there is no file of the usual name. Raises as ``read_policy`` does."""
+    """Load the overrides from the working tree, or from a git ``ref`` if one is given.
+
+    If ``file`` is None and the default file does not exist, there are no overrides. Raises the same errors as ``read_policy``.
+    """
     from msgspec import structs  # noqa: PLC0415  # start-up time
 
-    from meshkit_chaos.gate.load import read_overrides  # noqa: PLC0415  # start-up time
     from meshkit_chaos.gate.overrides import Overrides  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.gate.policy_loader import parse_overrides  # noqa: PLC0415  # start-up time
 
     place = file or Path(OVERRIDES)
     if file is None and ref is None and not place.is_file():
@@ -67,28 +73,33 @@ def read_file(file: Path | None, ref: str | None) -> Overrides:
         if file is None:
             return Overrides(commit=commit, protected=True)  # deleted overrides count as renewals
         raise UsageError(f"{place} does not exist at {ref}", hint="check the path")
-    loaded = read_overrides(data, path=str(place))
+    loaded = parse_overrides(data, path=str(place))
     if loaded.value is None:
         raise refused(loaded.problems, {str(place): data})
     return structs.replace(loaded.value, commit=commit, protected=ref is not None)
 
 
-def judged_file(file: Overrides, place: Path, ref: str, policy: Policy, past: Sequence[Sequence[State]]) -> Overrides:
-    """The overrides with who could put them there, and what stood there before. ``past``: what logs and history know."""
+def judged_file(
+    file: Overrides, place: Path, ref: str, policy: Policy, past: Sequence[Sequence[OverridesSnapshot]]
+) -> Overrides:
+    """Return the overrides with their branch, review status, revocations and renewal counts filled in from git.
+
+    ``past`` holds the earlier override states that the gate log and the history recorded.
+    """
     from msgspec import structs  # noqa: PLC0415  # start-up time
 
-    from meshkit_chaos.gate.load import read_overrides  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.gate.reviewed import hides_revocations, place_of  # noqa: PLC0415  # starts git
+    from meshkit_chaos.gate.policy_loader import parse_overrides  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.gate.protected_branches import locate_commit, may_miss_revocations  # noqa: PLC0415  # starts git
 
-    found = place_of(ref, file.commit, place, policy=policy)
+    found = locate_commit(ref, file.commit, place, policy=policy)
     if not file.entries:
         return structs.replace(counted(file, place, (file.commit,), past, policy.reviews), branch=found.branch)
     beneath = _read(place, found.beneath, option="--overrides-ref")[0] if found.beneath else None
-    standing = read_overrides(beneath, path=str(place)).value if beneath is not None else None
+    standing = parse_overrides(beneath, path=str(place)).value if beneath is not None else None
     return structs.replace(
         counted(file, place, (file.commit,), past, policy.reviews),
         revoked=_revoked_elsewhere(file, place, policy) | file.revoked,
-        partial_clone=hides_revocations(place.parent, policy),
+        partial_clone=may_miss_revocations(place.parent, policy),
         branch=found.branch,
         instead="" if found.beneath else found.instead,
         reviewed=frozenset(one.digest for one in standing.entries) if standing else frozenset() if found.beneath else None,
@@ -96,72 +107,88 @@ def judged_file(file: Overrides, place: Path, ref: str, policy: Policy, past: Se
 
 
 def _revoked_elsewhere(file: Overrides, place: Path, policy: Policy) -> dict[str, str]:
-    """A revocation on any reviewed branch ends an override, whichever branch or older commit the entry is read from."""
-    from meshkit_chaos.gate.load import read_overrides  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.gate.reviewed import revoking_states  # noqa: PLC0415  # starts git
+    """Return the revocations of these overrides on any reviewed branch, by override id.
 
-    others = filter(None, (read_overrides(data, path=str(place)).value for data in revoking_states(place, policy)))
+    Such a revocation ends an override, whichever branch or older commit the override is read from.
+    """
+    from meshkit_chaos.gate.policy_loader import parse_overrides  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.gate.protected_branches import versions_with_revocations  # noqa: PLC0415  # starts git
+
+    others = filter(None, (parse_overrides(data, path=str(place)).value for data in versions_with_revocations(place, policy)))
     ended = {one.digest: other.revoked[one.id] for other in others for one in other.entries if one.id in other.revoked}
     return {one.id: ended[one.digest] for one in file.entries if one.digest in ended}
 
 
 def counted(
-    file: Overrides, place: Path, commits: Iterable[str], past: Sequence[Sequence[State]], protects: Callable[[str], bool]
+    file: Overrides,
+    place: Path,
+    commits: Iterable[str],
+    past: Sequence[Sequence[OverridesSnapshot]],
+    protects: Callable[[str], bool],
 ) -> Overrides:
-    """The overrides, with how often each was renewed: by what the file held up to these commits, and by ``past``."""
-    from meshkit_chaos.gate.load import read_overrides  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.gate.renewals import state_of, with_renewals  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.gate.reviewed import earlier_states  # noqa: PLC0415  # starts git
+    """Return the overrides with the number of times that each was renewed.
+
+    The counts come from the file's git history up to ``commits`` and from the recorded states in ``past``.
+    """
+    from meshkit_chaos.gate.override_renewals import snapshot_overrides, with_renewals  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.gate.policy_loader import parse_overrides  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.gate.protected_branches import earlier_versions  # noqa: PLC0415  # starts git
 
     pasts = []
     for commit in commits:
-        found = (read_overrides(data, path=str(place)).value for data in earlier_states(commit, place))
-        pasts.append([state_of(one) for one in found if one is not None])
+        found = (parse_overrides(data, path=str(place)).value for data in earlier_versions(commit, place))
+        pasts.append([snapshot_overrides(one) for one in found if one is not None])
     return with_renewals(file, *pasts, used=past, protects=protects)
 
 
 def forms(
-    history: History | PlainHistory, policy: Policy | None, ref: str | None, *, commit: str = "", stated: str = ""
-) -> Forms:
-    """Scenarios as they were run, and as git has them. ``commit``: the full hash of the build, if git knows it.
+    history: History | ReadOnlyHistory, policy: Policy | None, ref: str | None, *, commit: str = "", stated: str = ""
+) -> ScenarioSources:
+    """Return the lookups for scenario definitions, both as they were run and as they are in git.
 
-    ``stated``: the commit as the user gave it.
-    Without a ref, the build's own commit says which scenarios are required, and history says what they demand.
+    ``commit`` is the full hash of the build if git knows it, and ``stated`` is the commit as the user gave it. Without a
+    ``ref``, the build's own commit determines which scenarios are required, and the history determines their objectives.
     """
+    from meshkit_chaos.gate.git_scenarios import GitScenarios  # noqa: PLC0415  # starts git
     from meshkit_chaos.gate.limit_source import unfetched_commit  # noqa: PLC0415  # starts git
-    from meshkit_chaos.gate.scenarios_at import ScenariosAt  # noqa: PLC0415  # starts git
-    from meshkit_chaos.gate.standing import Forms  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.history.recorded import recorded  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.gate.relaxed_scenarios import ScenarioSources  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.history.recorded_scenarios import load_recorded_scenarios  # noqa: PLC0415  # start-up time
 
-    as_run = partial(recorded, history, history.store)
+    as_run = partial(load_recorded_scenarios, history, history.store)
     if policy is None or not (ref or commit):
-        return Forms(as_run)
+        return ScenarioSources(as_run)
     unfetched = None
     if ref and stated and not commit:
         tested = dict.fromkeys(invocation.subject.get("commit", "") for invocation in history.invocations())
         unfetched = unfetched_commit(stated, ref, Path(policy.folder), tested=list(tested)[:_RECENT_COMMITS])
-    there = ScenariosAt(policy, ref or commit, commit=commit, unfetched=unfetched)
-    of_build = Forms(
+    there = GitScenarios(policy, ref or commit, commit=commit, unfetched=unfetched)
+    of_build = ScenarioSources(
         as_run,
         files=lambda _: there.files(""),
-        in_build=there.in_build,
+        in_build=there.build_has_file,
         changed_files=there.changed_files,
         own_environment=there.own_environment,
-        versions=there.versions,
+        versions=there.environment_versions,
         with_env_option=there.with_env_option,
     )
     if ref is None:
         return of_build
-    return replace(of_build, committed=there.committed, holds=there.holds, files=there.files, later_labels=there.later_labels)
+    return replace(
+        of_build,
+        committed=there.find_committed,
+        holds=there.branch_has_scenario,
+        files=there.files,
+        later_labels=there.later_labels,
+    )
 
 
 def decision_in(file: Path) -> Decision:
-    """The decision in a file: JSON of one, or the newest in a log. Raises UsageError."""
+    """Read a gate decision from a JSON file, or the newest one from a gate log. Raises UsageError."""
     import msgspec  # noqa: PLC0415  # start-up time
 
+    from meshkit_chaos.gate.audit_log import verify_log  # noqa: PLC0415  # start-up time
     from meshkit_chaos.gate.decision import Decision  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.gate.log import verify  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.slo.codec import convert, decode  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.json_codec import convert, decode  # noqa: PLC0415  # start-up time
 
     hint = "pass the output of `gate check --format json`, or its --log file"
     try:
@@ -171,7 +198,7 @@ def decision_in(file: Path) -> Decision:
     try:
         return decode(data, Decision)
     except (msgspec.MsgspecError, UnicodeDecodeError):
-        chain = verify(data)
+        chain = verify_log(data)
     made = [entry for entry in chain.entries if entry.kind == "decision"]
     if not made or chain.problems:
         raise UsageError(f"{file} contains no decision: {'; '.join(chain.problems[:2]) or 'none was logged'}", hint=hint)
@@ -184,7 +211,7 @@ def decision_in(file: Path) -> Decision:
 
 
 def _is_there(file: Path) -> bool:
-    """A place that nobody may look into counts as there: reading it tells what is wrong."""
+    """Return whether a file exists. An inaccessible path counts as existing, so that reading it reports the error."""
     try:
         return file.exists()
     except OSError:
@@ -192,9 +219,13 @@ def _is_there(file: Path) -> bool:
 
 
 def _read(file: Path, ref: str | None, *, option: str) -> tuple[bytes | None, str]:
+    """Return a file's content and commit at a git ``ref``, or its content in the working tree if ``ref`` is None.
+
+    The content is None if the file does not exist at the ref. ``option`` names the command-line option for error messages.
+    """
     if ref is None:
         return read_document(file), ""
-    from meshkit_chaos.gate.protected import read_at  # noqa: PLC0415  # starts git
+    from meshkit_chaos.gate.git_access import read_file_at_ref  # noqa: PLC0415  # starts git
 
-    found = read_at(ref, file, option=option)
+    found = read_file_at_ref(ref, file, option=option)
     return found.data, found.commit

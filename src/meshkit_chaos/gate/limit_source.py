@@ -14,14 +14,14 @@ from typing import Final
 
 from msgspec import Struct, structs
 
-from meshkit_chaos.gate.commits import commit_date, full_hash, is_shallow
-from meshkit_chaos.gate.policy import USUAL_BRANCHES, Policy
+from meshkit_chaos.gate.git_commits import commit_date, full_hash, is_shallow
+from meshkit_chaos.gate.policy import DEFAULT_PROTECTED_BRANCHES, Policy
+from meshkit_chaos.gate.release_candidate import Subject
 from meshkit_chaos.gate.scenario_files import UnknownLimits
-from meshkit_chaos.gate.subject import Subject
 from meshkit_chaos.git import git_text
 
 _FULL_HASH: Final = re.compile(r"[0-9a-fA-F]{40}|[0-9a-fA-F]{64}")
-_SHALLOW: Final = UnknownLimits(
+_SHALLOW_CLONE: Final = UnknownLimits(
     cause="this clone is too shallow to show which branch the build is on",
     command="git fetch --unshallow origin '+refs/heads/*:refs/remotes/origin/*'",
 )
@@ -45,31 +45,31 @@ class LimitSource(Struct, frozen=True, kw_only=True):
     unknown: UnknownLimits | None = None
 
 
-def limit_source(policy: Policy, policy_ref: str, *, branch: str, commit: str, folder: Path) -> LimitSource:
+def find_limit_source(policy: Policy, policy_ref: str, *, branch: str, commit: str, folder: Path) -> LimitSource:
     """Determine which commit's scenario files set the limits for a build.
 
     ``branch`` is the build's branch. ``commit`` is the build's full hash, or empty if git does not know it.
     """
-    trunk = _reviewed(policy_ref, full_hash(policy_ref, folder), commit, folder)
+    trunk = _reviewed_tip_source(policy_ref, full_hash(policy_ref, folder), commit, folder)
     if trunk.additions:
         why = "the build is not merged there, and this clone has no release branch that contains it"
-        trunk = structs.replace(trunk, why=why, unknown=_SHALLOW if not trunk.fork and is_shallow(folder) else None)
+        trunk = structs.replace(trunk, why=why, unknown=_SHALLOW_CLONE if not trunk.fork and is_shallow(folder) else None)
     if not branch or branch in policy.default_branches or not policy.protects(branch):
         return _with_own_scenarios(trunk, commit, folder)
-    ref, tip = _branch_beside(policy_ref, branch, folder)
-    if not tip and branch in USUAL_BRANCHES and not policy.reviews(branch):  # another name for the default branch
+    ref, tip = _resolve_sibling_branch(policy_ref, branch, folder)
+    if not tip and branch in DEFAULT_PROTECTED_BRANCHES and not policy.reviews(branch):  # another name for the default branch
         return trunk
     if not tip:
-        return structs.replace(trunk, unknown=_unfetched(ref, branch))
+        return structs.replace(trunk, unknown=_unfetched_branch_problem(ref, branch))
     left_trunk = _fork_point(trunk.commit, commit, folder) if commit and trunk.fork == commit else trunk.fork
     on_branch = not commit or _is_ancestor(commit, tip, folder) or _is_based_on(commit, tip, left_trunk, folder)
     if policy.reviews(branch) and on_branch:
-        return _reviewed(ref, tip, commit, folder)
+        return _reviewed_tip_source(ref, tip, commit, folder)
     if not on_branch:
         return structs.replace(trunk, why=f"the build is not on {ref}")
     if not (fork := _fork_point(trunk.commit, commit or tip, folder)):
         why = f"git cannot find the commit at which {branch} forked"
-        return structs.replace(trunk, why=why, unknown=_SHALLOW if is_shallow(folder) else None)
+        return structs.replace(trunk, why=why, unknown=_SHALLOW_CLONE if is_shallow(folder) else None)
     why = (
         f"{branch} forked from that commit or last merged it, and cannot change the limits unless the policy lists it in "
         "`branches`"
@@ -80,7 +80,7 @@ def limit_source(policy: Policy, policy_ref: str, *, branch: str, commit: str, f
     )
 
 
-def _reviewed(ref: str, tip: str, commit: str, folder: Path) -> LimitSource:
+def _reviewed_tip_source(ref: str, tip: str, commit: str, folder: Path) -> LimitSource:
     """Return the tip of a reviewed branch as the source of limits.
 
     A build that is not merged into that branch must also pass the scenarios that it added.
@@ -100,7 +100,7 @@ def _with_own_scenarios(trunk: LimitSource, commit: str, folder: Path) -> LimitS
     return structs.replace(trunk, why=why, additions=commit, fork="")
 
 
-def _unfetched(ref: str, branch: str) -> UnknownLimits:
+def _unfetched_branch_problem(ref: str, branch: str) -> UnknownLimits:
     """Explain that the clone lacks the build's branch, with the command that fetches it."""
     remote = ref.removesuffix(branch).rstrip("/")
     source, target = (f"+{branch}", f"refs/remotes/{ref}") if remote else (branch, branch)
@@ -117,7 +117,7 @@ def unfetched_commit(stated: str, policy_ref: str, folder: Path, *, tested: Iter
     Returns None if the value is an opaque id: it is no hash, or the clone is complete and has none of the ``tested`` commits,
     because the builds come from another repository.
     """
-    place = _place_of_branches(policy_ref, folder)
+    place = _branch_ref_prefix(policy_ref, folder)
     remote = place.split("/")[2] if place.startswith("refs/remotes/") else "origin"
     refspecs = git_text(folder, "config", "--get-all", f"remote.{remote}.fetch").split()
     if not re.fullmatch(r"[0-9a-fA-F]{7,64}", stated.strip()) or not refspecs:
@@ -139,7 +139,7 @@ def unfetched_commit(stated: str, policy_ref: str, folder: Path, *, tested: Iter
     )
 
 
-def placed(subject: Subject, policy: Policy, policy_ref: str) -> Subject:
+def locate_in_branches(subject: Subject, policy: Policy, policy_ref: str) -> Subject:
     """Return the subject with its release branches, fork date and merge state, according to git.
 
     A hotfix belongs to its release branch, whatever branch its runs name.
@@ -149,46 +149,48 @@ def placed(subject: Subject, policy: Policy, policy_ref: str) -> Subject:
     if not fork:
         return subject
     if fork == commit:
-        return _merged(subject, policy, policy_ref, commit, folder)
-    lines = _release_branches(policy, policy_ref, commit, folder) or _bases(policy, policy_ref, commit, fork, folder)
-    return structs.replace(subject, lines=lines, forked=commit_date(fork, folder), unmerged=True)
+        return _locate_merged_commit(subject, policy, policy_ref, commit, folder)
+    releases = _release_branches(policy, policy_ref, commit, folder) or _find_hotfix_bases(
+        policy, policy_ref, commit, fork, folder
+    )
+    return structs.replace(subject, lines=releases, forked=commit_date(fork, folder), unmerged=True)
 
 
-def _merged(subject: Subject, policy: Policy, policy_ref: str, commit: str, folder: Path) -> Subject:
+def _locate_merged_commit(subject: Subject, policy: Policy, policy_ref: str, commit: str, folder: Path) -> Subject:
     """Return the subject with the branch details of a commit that is merged into the trunk.
 
     Such a commit still belongs to the release branch on which, or on top of which, it was made.
     """
     fork = _fork_point(full_hash(policy_ref, folder), commit, folder)
 
-    def made_on(names: Iterable[str]) -> tuple[str, ...]:
+    def filter_origin_branches(names: Iterable[str]) -> tuple[str, ...]:
         """Keep the branches on which, or on top of which, the commit was made."""
-        tips = {name: _branch_beside(policy_ref, name, folder)[1] for name in names}
+        tips = {name: _resolve_sibling_branch(policy_ref, name, folder)[1] for name in names}
         shared = {name: git_text(folder, "merge-base", commit, tip) for name, tip in tips.items()}
         return tuple(name for name, base in shared.items() if _fork_point(tips[name], base, folder) == base)
 
-    lines: tuple[str, ...] = ()
+    releases: tuple[str, ...] = ()
     if fork != commit:
-        lines = made_on(_release_branches(policy, policy_ref, commit, folder))
-        lines = lines or made_on(_bases(policy, policy_ref, commit, fork, folder))
-    forked = commit_date(fork, folder) if lines else subject.committed
-    return structs.replace(subject, lines=lines, forked=forked, merged_into=policy.own_branch)
+        releases = filter_origin_branches(_release_branches(policy, policy_ref, commit, folder))
+        releases = releases or filter_origin_branches(_find_hotfix_bases(policy, policy_ref, commit, fork, folder))
+    forked = commit_date(fork, folder) if releases else subject.committed
+    return structs.replace(subject, lines=releases, forked=forked, merged_into=policy.own_branch)
 
 
 def _release_branches(policy: Policy, policy_ref: str, commit: str, folder: Path) -> tuple[str, ...]:
     """Return the release branches that contain a commit, reviewed ones first."""
-    place = _place_of_branches(policy_ref, folder)
-    refs = git_text(folder, "for-each-ref", "--format=%(refname)", "--contains", commit, place).splitlines()
-    names = (ref.removeprefix(place) for ref in refs)
-    lines = [name for name in names if policy.protects(name) and name not in policy.default_branches]
-    return tuple(sorted(lines, key=lambda name: not policy.reviews(name)))
+    prefix = _branch_ref_prefix(policy_ref, folder)
+    refs = git_text(folder, "for-each-ref", "--format=%(refname)", "--contains", commit, prefix).splitlines()
+    names = (ref.removeprefix(prefix) for ref in refs)
+    releases = [name for name in names if policy.protects(name) and name not in policy.default_branches]
+    return tuple(sorted(releases, key=lambda name: not policy.reviews(name)))
 
 
-def _bases(policy: Policy, policy_ref: str, commit: str, fork: str, folder: Path) -> tuple[str, ...]:
+def _find_hotfix_bases(policy: Policy, policy_ref: str, commit: str, fork: str, folder: Path) -> tuple[str, ...]:
     """Return the release branches on which an unmerged hotfix was made: those that share the most history with it."""
     bases = {}
     for name in _release_branches(policy, policy_ref, fork, folder):
-        if (base := git_text(folder, "merge-base", commit, _branch_beside(policy_ref, name, folder)[1])) != fork:
+        if (base := git_text(folder, "merge-base", commit, _resolve_sibling_branch(policy_ref, name, folder)[1])) != fork:
             bases[name] = base
     older = {one for one in bases.values() for other in bases.values() if one != other and _is_ancestor(one, other, folder)}
     return tuple(name for name, base in bases.items() if base not in older)
@@ -199,7 +201,7 @@ def _is_based_on(commit: str, tip: str, fork: str, folder: Path) -> bool:
     return bool(fork) and _is_ancestor(fork, tip, folder) and git_text(folder, "merge-base", commit, tip) != fork
 
 
-def own_branch(policy_ref: str | None, folder: Path) -> str:
+def find_policy_branch(policy_ref: str | None, folder: Path) -> str:
     """Return the remote branch that the policy is read from, or else the remote's default branch. Empty if unknown."""
     for ref in filter(None, (policy_ref, "refs/remotes/origin/HEAD")):
         name = git_text(folder, "rev-parse", "--verify", "--quiet", "--symbolic-full-name", "--end-of-options", ref)
@@ -208,13 +210,13 @@ def own_branch(policy_ref: str | None, folder: Path) -> str:
     return ""
 
 
-def _branch_beside(policy_ref: str, branch: str, folder: Path) -> tuple[str, str]:
+def _resolve_sibling_branch(policy_ref: str, branch: str, folder: Path) -> tuple[str, str]:
     """Return the name and tip of a branch on the policy ref's remote: ``origin/release/1.1`` for ``origin/main``."""
-    ref = _place_of_branches(policy_ref, folder) + branch
+    ref = _branch_ref_prefix(policy_ref, folder) + branch
     return ref.split("/", 2)[2], full_hash(ref, folder)
 
 
-def _place_of_branches(policy_ref: str, folder: Path) -> str:
+def _branch_ref_prefix(policy_ref: str, folder: Path) -> str:
     """Return the prefix of the branch refs next to the policy's ref, such as ``refs/remotes/origin/``."""
     full = git_text(folder, "rev-parse", "--verify", "--quiet", "--symbolic-full-name", "--end-of-options", policy_ref)
     if full.startswith("refs/heads/"):

@@ -7,12 +7,12 @@ from collections.abc import Sequence
 from msgspec import structs
 
 from meshkit_chaos.gate.evidence import Evidence
-from meshkit_chaos.gate.scenario_files import Defined, closest_definition
-from meshkit_chaos.gate.standing import Forms
-from meshkit_chaos.history.model import PastScenario
+from meshkit_chaos.gate.relaxed_scenarios import ScenarioSources
+from meshkit_chaos.gate.scenario_files import DefinedScenario, closest_definition
+from meshkit_chaos.history.data_model import PastScenario
 
 
-def with_moved_files(evidence: Evidence, forms: Forms) -> Evidence:
+def with_moved_files(evidence: Evidence, forms: ScenarioSources) -> Evidence:
     """Assign each result whose path git no longer has to the one definition that it most resembles."""
     if (files := evidence.files) is None:
         return evidence
@@ -29,7 +29,7 @@ def with_moved_files(evidence: Evidence, forms: Forms) -> Evidence:
     return structs.replace(evidence, files=structs.replace(files, defined=defined))
 
 
-def _moved_to(result: PastScenario, variants: Sequence[Defined], forms: Forms) -> Defined | None:
+def _moved_to(result: PastScenario, variants: Sequence[DefinedScenario], forms: ScenarioSources) -> DefinedScenario | None:
     if not result.runs or not result.context.settings or any(definition.produced(result) for definition in variants):
         return None
     recorded = forms.recorded(result.invocation)

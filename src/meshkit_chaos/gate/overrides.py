@@ -12,12 +12,12 @@ from typing import Final, Literal
 
 from msgspec import Struct, structs
 
+from meshkit_chaos.json_codec import encode
 from meshkit_chaos.slo import Duration
-from meshkit_chaos.slo.codec import encode
 
 ProofKind = Literal["review", "environment", "signature", "none"]
-LONGEST_OVERRIDE: Final = Duration.parse("90d")
-NAMESPACE: Final = "meshkit-chaos-override"
+MAX_OVERRIDE_DURATION: Final = Duration.parse("90d")
+SIGNATURE_NAMESPACE: Final = "meshkit-chaos-override"
 """The SSH signature namespace. A signature that was made for another purpose does not count."""
 
 
@@ -76,7 +76,7 @@ class Override(Struct, frozen=True, kw_only=True):
         return hashlib.sha256(self.statement()).hexdigest()
 
 
-class Written(Struct, frozen=True, kw_only=True):
+class OverrideRecord(Struct, frozen=True, kw_only=True):
     """A summary of an override that is or once was in the file, used to count renewals.
 
     ``branch``: the protected branch that it applies to; empty for any branch.
@@ -110,14 +110,14 @@ class Overrides(Struct, frozen=True, kw_only=True):
     revoked: dict[str, str] = {}
     partial_clone: bool = False
     """The clone does not fetch every branch that could hold a revocation."""
-    seen: tuple[Written, ...] = ()
+    seen: tuple[OverrideRecord, ...] = ()
 
-    def approved(self, entry: Override) -> bool:
+    def is_approved(self, entry: Override) -> bool:
         """Return whether an override was reviewed on the protected branch, or approved in the CI run that reads it."""
         return self.reviewed is None or entry.digest in self.reviewed or entry.proof.kind == "environment"
 
 
-class CheckedOverride(Struct, frozen=True, kw_only=True):
+class SignatureCheck(Struct, frozen=True, kw_only=True):
     """The result of verifying an override's signature. ``signer`` is set if the signature is valid."""
 
     override: str
@@ -129,33 +129,39 @@ def is_glob(name: str) -> bool:
     return bool(set("*?[") & set(name))
 
 
-def too_loose(entry: Override) -> bool:
+def lacks_build_identity(entry: Override) -> bool:
     """Return whether an override's subject has neither a commit nor a digest."""
     return not {"commit", "digest"} & entry.subject.keys()
 
 
-def too_broad(entry: Override) -> bool:
+def is_too_broad(entry: Override) -> bool:
     """Return whether an override covers more than one objective, scenario or build, or lasts too long."""
     globs = is_glob(entry.scenario) or is_glob(entry.objective)
-    return globs or too_loose(entry) or entry.expires - entry.created > LONGEST_OVERRIDE.ns
+    return globs or lacks_build_identity(entry) or entry.expires - entry.created > MAX_OVERRIDE_DURATION.ns
 
 
-def same(one: str, other: str) -> bool:
+def is_same_person(name: str, other: str) -> bool:
     """Return whether two names are equal, ignoring case, Unicode form, extra spaces and invisible characters."""
-    return _bare(one) == _bare(other)
+    return _normalise_name(name) == _normalise_name(other)
 
 
-def _bare(name: str) -> str:
+def _normalise_name(name: str) -> str:
     """Normalise a person's name for comparison: Unicode form, case, spaces and invisible characters."""
-    seen = (letter for letter in unicodedata.normalize("NFKC", name) if unicodedata.category(letter) not in _UNSEEN)
-    return " ".join("".join(seen).casefold().split())
+    visible = (
+        letter for letter in unicodedata.normalize("NFKC", name) if unicodedata.category(letter) not in _IGNORED_CATEGORIES
+    )
+    return " ".join("".join(visible).casefold().split())
 
 
-_UNSEEN: Final = frozenset({"Cc", "Cf", "Mn", "Me"})
+_IGNORED_CATEGORIES: Final = frozenset({"Cc", "Cf", "Mn", "Me"})
 """The Unicode categories of control, format and combining characters, which can make one name look like two."""
 
 
-def second_approved(entry: Override) -> bool:
+def has_second_approver(entry: Override) -> bool:
     """Return whether an override has a second approver who is neither its author nor its first approver."""
     second = entry.second_approver
-    return bool(_bare(second)) and not same(second, entry.author) and not same(second, entry.approver)
+    return (
+        bool(_normalise_name(second))
+        and not is_same_person(second, entry.author)
+        and not is_same_person(second, entry.approver)
+    )

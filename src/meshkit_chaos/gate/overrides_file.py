@@ -1,8 +1,8 @@
-"""The file of overrides, with one entry more.
+"""Add overrides and revocations to the overrides file.
 
-Takes an entry; gives it as it was read back. Writers wait for each other, so that none takes another's entry away, and the
-entry is on disk when its writer goes on. Refuses an entry that would bring a problem into the file, and gives the text to paste
-where none can be added: the file is then as it was.
+Writers wait for each other, so that no entry is lost, and each entry is on disk before its writer continues. An entry that
+would make the file invalid is rejected. If an entry cannot be inserted, the file stays unchanged and the error shows the text
+to paste.
 """
 
 from __future__ import annotations
@@ -19,8 +19,8 @@ from typing import TYPE_CHECKING, Any
 from meshkit_chaos.errors import ChaosError, UsageError
 from meshkit_chaos.gate.overrides import Override, Overrides
 from meshkit_chaos.input_files import POLICY, read_document, refused
+from meshkit_chaos.json_codec import to_plain_data
 from meshkit_chaos.logs import logger
-from meshkit_chaos.slo.codec import builtins
 from meshkit_chaos.text_files import as_utf8
 
 if TYPE_CHECKING:
@@ -28,21 +28,23 @@ if TYPE_CHECKING:
 
 
 def append(file: Path, *entries: dict[str, Any], look: Callable[[Overrides], None] | None = None) -> tuple[Override, ...]:
-    """Write the file with these entries more, if it is then a file without a new problem. Raises DocumentError, UsageError.
+    """Append entries to the overrides file if it stays valid, and return them as parsed.
 
-    ``look`` sees what the file would be after each entry, and raises where it must not be that.
+    ``check`` is called with the resulting overrides after each entry, and can raise an error to prevent the write. Raises
+    DocumentError and UsageError.
     """
     return _written(file, entries, "overrides", look).entries[-len(entries) :]
 
 
 def revoke(file: Path, entry: dict[str, Any]) -> None:
-    """The same, for the end of an exception."""
+    """Append an entry that revokes an override to the overrides file. Raises DocumentError and UsageError."""
     _written(file, [entry], "revoked")
 
 
 def _written(
     file: Path, entries: Sequence[dict[str, Any]], key: str, look: Callable[[Overrides], None] | None = None
 ) -> Overrides:
+    """Append entries to the list ``key`` of the overrides file under a lock, and return the resulting overrides."""
     try:
         with _alone(file.parent) as folder:
             text = _text(file) if file.exists() else "version: 1\noverrides: []\n"
@@ -60,7 +62,10 @@ def _written(
 
 @contextmanager
 def _alone(folder: Path) -> Iterator[int]:
-    """The folder is locked, and not the file: that one is replaced."""
+    """Hold an exclusive lock on a directory, and provide its file descriptor.
+
+    The overrides file itself cannot be locked, because it is replaced.
+    """
     descriptor = os.open(folder, os.O_RDONLY | os.O_DIRECTORY)
     try:
         fcntl.flock(descriptor, fcntl.LOCK_EX)
@@ -70,8 +75,12 @@ def _alone(folder: Path) -> Iterator[int]:
 
 
 def _with(file: Path, before: str, entry: dict[str, Any], key: str) -> tuple[str, Overrides]:
-    from meshkit_chaos.gate.load import load_overrides  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.scenario.insertion import appended  # noqa: PLC0415  # start-up time
+    """Add an entry to the list ``key`` in the overrides file's text, and return the new text and its overrides.
+
+    Raises DocumentError if either text is invalid, and UsageError if the entry cannot be inserted.
+    """
+    from meshkit_chaos.config.yaml_insertion import append_under_key  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.gate.policy_loader import load_overrides  # noqa: PLC0415  # start-up time
 
     standing = load_overrides(before.encode(), path=str(file))
     if standing.value is None:
@@ -79,7 +88,7 @@ def _with(file: Path, before: str, entry: dict[str, Any], key: str) -> tuple[str
     try:
         if key == "revoked" and key not in _keys(before):
             before = f"{before.rstrip()}\nrevoked: []\n"
-        text = appended(before, key, _block(entry))
+        text = append_under_key(before, key, _block(entry))
     except ValueError as error:
         hint = f"nothing was written; add this to `{key}` by hand:\n{_block(entry)}"
         raise UsageError(f"{file}: {error}", hint=hint.rstrip()) from None
@@ -90,14 +99,15 @@ def _with(file: Path, before: str, entry: dict[str, Any], key: str) -> tuple[str
 
 
 def _keys(text: str) -> frozenset[str]:
-    from meshkit_chaos.scenario.yaml_positions import compose  # noqa: PLC0415  # start-up time
+    """Return the top-level keys of a YAML text."""
+    from meshkit_chaos.config.yaml_nodes import parse_yaml  # noqa: PLC0415  # start-up time
 
-    root = compose(text.encode(), path="").root
+    root = parse_yaml(text.encode(), path="").root
     return frozenset(root.data) if root is not None and isinstance(root.data, dict) else frozenset()
 
 
 def _text(file: Path) -> str:
-    """What is written back must be what was there, also what other people wrote."""
+    """Read a file as text, raising UsageError for invalid bytes so that rewriting it cannot corrupt other entries."""
     try:
         return as_utf8(read_document(file)).decode("utf-8")
     except UnicodeDecodeError as error:
@@ -108,7 +118,8 @@ def _text(file: Path) -> str:
 
 
 def _replace(file: Path, text: str, folder: int) -> None:
-    file = file.resolve()  # a link stays one
+    """Replace a file's content atomically and sync it to disk, keeping its permissions."""
+    file = file.resolve()  # keep a symbolic link intact
     fresh = file.with_name(f".{file.name}.new")
     with fresh.open("w", encoding="utf-8", newline="") as written:
         written.write(text)
@@ -121,21 +132,24 @@ def _replace(file: Path, text: str, folder: int) -> None:
 
 
 def _block(entry: dict[str, Any]) -> str:
-    """One item of a block list. JSON texts are YAML texts, so nothing that is given can become anything else."""
+    """Format an entry as an item of a YAML block list. Values are written as JSON, so they cannot inject YAML."""
     lines = [f"{key}: {json.dumps(value, ensure_ascii=False)}" for key, value in entry.items()]
     return "- " + "\n  ".join(lines) + "\n"
 
 
 def require_second_approver(file: Overrides, place: Path, log: Path | None) -> None:
-    """The gate counts overrides that were deleted, too, and would refuse this one once it is merged."""
-    from meshkit_chaos.gate.files import counted  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.gate.log import GateLog, verify  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.gate.overrides import second_approved  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.gate.renewals import MOST_ALONE, logged_states  # noqa: PLC0415  # start-up time
+    """Raise UsageError if the newest override was renewed so often that it needs a second approver, and has none.
 
-    entries = verify(GateLog(log).read()).entries if log is not None and log.exists() else ()
-    newest = counted(file, place, ("HEAD", "refs/remotes/origin/HEAD"), [logged_states(entries)], _protects()).entries[-1]
-    if newest.renewal >= MOST_ALONE and not second_approved(newest):
+    The gate also counts deleted overrides, and would reject this one after it is merged.
+    """
+    from meshkit_chaos.gate.audit_log import GateLog, verify_log  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.gate.files import counted  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.gate.override_renewals import SECOND_APPROVER_FROM, snapshots_from_log  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.gate.overrides import has_second_approver  # noqa: PLC0415  # start-up time
+
+    entries = verify_log(GateLog(log).read()).entries if log is not None and log.exists() else ()
+    newest = counted(file, place, ("HEAD", "refs/remotes/origin/HEAD"), [snapshots_from_log(entries)], _protects()).entries[-1]
+    if newest.renewal >= SECOND_APPROVER_FROM and not has_second_approver(newest):
         raise UsageError(
             f"this is renewal {newest.renewal} of the override for {newest.scenario}, {newest.objective} (deleted overrides "
             "count too)",
@@ -145,31 +159,33 @@ def require_second_approver(file: Overrides, place: Path, log: Path | None) -> N
 
 
 def _protects() -> Callable[[str], bool]:
-    """As the policy here says, if there is one that can be read."""
+    """Return the test for protected branches from the local policy file, or the default test if it is unreadable."""
     from meshkit_chaos.gate.files import read_policy  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.gate.policy import protected  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.gate.policy import is_protected_branch  # noqa: PLC0415  # start-up time
 
     try:
         return read_policy(Path(POLICY), None).reviews
     except ChaosError:
-        return protected
+        return is_protected_branch
 
 
 def read_overrides_file(file: Path) -> Overrides:
-    from meshkit_chaos.gate.load import read_overrides  # noqa: PLC0415  # start-up time
+    """Load an overrides file from the working tree. Raises UsageError and DocumentError."""
+    from meshkit_chaos.gate.policy_loader import parse_overrides  # noqa: PLC0415  # start-up time
 
     data = read_document(file)
-    loaded = read_overrides(data, path=str(file))
+    loaded = parse_overrides(data, path=str(file))
     if loaded.value is None:
         raise refused(loaded.problems, {str(file): data})
     return loaded.value
 
 
 def log_override(entry: Override, log: Path | None, now: int) -> None:
+    """Append a new override to the gate log if there is one, and print the log's new head hash."""
     if log is None:
         return
-    from meshkit_chaos.gate.log import GateLog  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.gate.audit_log import GateLog  # noqa: PLC0415  # start-up time
 
     body = {"sentence": f"{entry.id}: {entry.scenario}, {entry.objective} {entry.accept}, by {entry.approver}"}
-    sealed = GateLog(log).append("override", {**body, "override": builtins(entry)}, at=now)
+    sealed = GateLog(log).append("override", {**body, "override": to_plain_data(entry)}, at=now)
     logger.info(f"log head {sealed.hash}")

@@ -13,9 +13,9 @@ from meshkit_chaos.slo import Duration, Ratio
 Mode = Literal["shadow", "blocking"]
 Match = Literal["digest", "commit"]
 UntilBaseline = Literal["absolute-only", "closed"]
-MOST_BASELINE_RUNS: Final = 60
+MAX_BASELINE_RUNS: Final = 60
 """The number of a release's newest runs that are compared. More runs add little power and cost time."""
-USUAL_BRANCHES: Final = ("main", "master", "release/*", "release-*")
+DEFAULT_PROTECTED_BRANCHES: Final = ("main", "master", "release/*", "release-*")
 """The branches that count as protected if the policy lists none."""
 SEVERITIES: Final = ("low", "medium", "high", "critical")
 
@@ -84,7 +84,7 @@ class Nightly(Struct, frozen=True, kw_only=True):
         return self.subject.items() <= subject.items() and (on_trunk or not self.branches or "branch" in self.subject)
 
 
-class Failures(Struct, frozen=True, kw_only=True):
+class FailureLimit(Struct, frozen=True, kw_only=True):
     """The limit on how many of the most recent nights a scenario may have failed in, for any build."""
 
     at_most: int
@@ -114,7 +114,7 @@ class Requirement(Struct, frozen=True, kw_only=True):
     mode: Mode = "blocking"
     regression: bool = False
     simulated: bool = False
-    failures: Failures | None = None
+    failures: FailureLimit | None = None
     clusters: tuple[str, ...] = ()
 
 
@@ -141,7 +141,7 @@ class Policy(Struct, frozen=True, kw_only=True):
     own_branch: str = ""
     folder: str = "."
 
-    def located(self, *, folder: str, own_branch: str) -> Policy:
+    def with_location(self, *, folder: str, own_branch: str) -> Policy:
         """Return the policy with the directory and branch that it was read from."""
         policy = structs.replace(self, folder=folder, own_branch=own_branch)
         nightly = policy.nightly and structs.replace(policy.nightly, branches=policy.default_branches)
@@ -149,15 +149,15 @@ class Policy(Struct, frozen=True, kw_only=True):
 
     def protects(self, branch: str) -> bool:
         """Return whether a branch counts as protected: a release line with its own history of results."""
-        return protected(branch, self.branches) or self.reviews(branch)
+        return is_protected_branch(branch, self.branches) or self.reviews(branch)
 
     def reviews(self, branch: str) -> bool:
         """Return whether changes to a branch are reviewed, so that it may set limits."""
         return branch in self.default_branches or any(fnmatchcase(branch, one) for one in self.branches)
 
-    def protects_overrides(self, branch: str) -> bool:
+    def allows_overrides_from(self, branch: str) -> bool:
         """Return whether overrides may be read from a branch. If the policy lists branches, only those count."""
-        return protected(branch, self.branches) if self.branches else branch in self.default_branches
+        return is_protected_branch(branch, self.branches) if self.branches else branch in self.default_branches
 
     @property
     def default_branches(self) -> tuple[str, ...]:
@@ -169,7 +169,7 @@ class Policy(Struct, frozen=True, kw_only=True):
     @property
     def _literal_branches(self) -> tuple[str, ...]:
         """The protected branch names that are not globs."""
-        return tuple(one for one in self.branches or USUAL_BRANCHES if not set("*?[") & set(one))
+        return tuple(one for one in self.branches or DEFAULT_PROTECTED_BRANCHES if not set("*?[") & set(one))
 
     @property
     def cluster_count(self) -> int:
@@ -190,6 +190,6 @@ class Policy(Struct, frozen=True, kw_only=True):
         return tuple(dict.fromkeys((*self.default_branches, *self._literal_branches)))
 
 
-def protected(branch: str, branches: tuple[str, ...] = ()) -> bool:
+def is_protected_branch(branch: str, branches: tuple[str, ...] = ()) -> bool:
     """Return whether a branch matches one of ``branches``, or one of the default patterns if there are none."""
-    return any(fnmatchcase(branch, one) for one in branches or USUAL_BRANCHES)
+    return any(fnmatchcase(branch, one) for one in branches or DEFAULT_PROTECTED_BRANCHES)

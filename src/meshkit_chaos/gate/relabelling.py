@@ -12,8 +12,8 @@ from msgspec import structs
 
 from meshkit_chaos.gate.policy import Policy
 from meshkit_chaos.gate.scenario_files import ScenarioFiles
-from meshkit_chaos.gate.selecting import selected
-from meshkit_chaos.history.model import PastScenario
+from meshkit_chaos.gate.scenario_selection import select_scenarios
+from meshkit_chaos.history.data_model import PastScenario
 
 LaterLabels = Callable[[Sequence[PastScenario]], Iterable[PastScenario]]
 """Given failures, yields the labels of all scenarios in each later version of the scenario files."""
@@ -36,7 +36,9 @@ def relabelled_failures(
     by_label = [
         requirement for requirement in policy.requirements if requirement.tags or requirement.modules or requirement.severity
     ]
-    unselected = [failure for failure in failures if any(not selected(requirement, [failure]) for requirement in by_label)]
+    unselected = [
+        failure for failure in failures if any(not select_scenarios(requirement, [failure]) for requirement in by_label)
+    ]
     if files is None or not unselected:
         return
     later = list(later_labels(unselected))

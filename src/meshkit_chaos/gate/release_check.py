@@ -16,19 +16,19 @@ from meshkit_chaos.gate.files import forms, judged_file, read_file
 from meshkit_chaos.gate.renamed_repository import reject_renamed_repository
 from meshkit_chaos.history.opening import read_history
 from meshkit_chaos.input_files import OVERRIDES
+from meshkit_chaos.json_codec import to_plain_data
 from meshkit_chaos.logs import logger
-from meshkit_chaos.slo.codec import builtins
 
 if TYPE_CHECKING:
+    from meshkit_chaos.gate.audit_log import VerifiedLog
     from meshkit_chaos.gate.decision import Decision
-    from meshkit_chaos.gate.log import Chain
     from meshkit_chaos.gate.overrides import Overrides
     from meshkit_chaos.gate.policy import Policy
-    from meshkit_chaos.gate.subject import Subject
+    from meshkit_chaos.gate.release_candidate import Subject
+    from meshkit_chaos.history.data_model import HistoryReader
     from meshkit_chaos.history.file_store import Store
-    from meshkit_chaos.history.index import History
-    from meshkit_chaos.history.model import HistoryReader
-    from meshkit_chaos.history.plain_reading import PlainHistory
+    from meshkit_chaos.history.repository import History
+    from meshkit_chaos.history.sqlite_reader import ReadOnlyHistory
 
 _OF_THE_TREE: Final = (
     "the policy was read from the working tree; pass --policy-ref so that a commit cannot change its own policy"
@@ -36,7 +36,10 @@ _OF_THE_TREE: Final = (
 
 
 class Gate(Struct, frozen=True, kw_only=True):
-    """``overrides``: their file; None: the usual one, if it is there. Refs are of the repository around the files."""
+    """The release gate, configured with the locations of its overrides, allowed signers and log.
+
+    If ``overrides`` is None, the default file is used if it exists. Refs belong to the repository that contains the files.
+    """
 
     policy_ref: str | None = None
     overrides: Path | None = None
@@ -45,40 +48,42 @@ class Gate(Struct, frozen=True, kw_only=True):
     log: Path | None = None
 
     def file(self) -> Overrides:
-        """The overrides as they were read. Raises UsageError, and DocumentError with every problem."""
+        """Read the overrides file. Raises UsageError, and DocumentError with all problems."""
         return read_file(self.overrides, self.overrides_ref)
 
     def decide(
         self,
-        history: History | PlainHistory,
+        history: History | ReadOnlyHistory,
         reader: HistoryReader,
         policy: Policy,
         subject: Subject,
         now: int,
         file: Overrides,
     ) -> Decision:
-        """``reader``: of the same history. ``file``: as it was read; what git and the log tell of it is found out here.
+        """Decide whether the build ``subject`` may be released under the policy.
 
-        Closed where the log was changed: nothing is decided on top of that.
+        ``reader`` reads the same history. ``file`` holds the overrides as they were read, and their review status is determined
+        here from git and the log. The gate stays closed if its log was altered.
         """
-        from meshkit_chaos.gate.answer import answer  # noqa: PLC0415  # start-up time
-        from meshkit_chaos.gate.commits import as_git_knows  # noqa: PLC0415  # starts git
         from meshkit_chaos.gate.decision import UNPROVEN  # noqa: PLC0415  # start-up time
-        from meshkit_chaos.gate.limit_source import placed  # noqa: PLC0415  # starts git
-        from meshkit_chaos.gate.merged_overrides import with_releasable_commit  # noqa: PLC0415  # starts git
-        from meshkit_chaos.gate.signatures import check_signatures  # noqa: PLC0415  # start-up time
-        from meshkit_chaos.gate.stale_index import unindexed, with_unindexed  # noqa: PLC0415  # start-up time
+        from meshkit_chaos.gate.decision_pipeline import evaluate_gate  # noqa: PLC0415  # start-up time
+        from meshkit_chaos.gate.git_commits import with_git_details  # noqa: PLC0415  # starts git
+        from meshkit_chaos.gate.limit_source import locate_in_branches  # noqa: PLC0415  # starts git
+        from meshkit_chaos.gate.override_merge_advice import with_releasable_commit  # noqa: PLC0415  # starts git
+        from meshkit_chaos.gate.override_signatures import check_signatures  # noqa: PLC0415  # start-up time
+        from meshkit_chaos.gate.stale_index import apply_unindexed_files, find_unindexed_files  # noqa: PLC0415  # start-up time
 
-        log, missing = self._logged(), unindexed(history, history.store)
+        log, missing = self._logged(), find_unindexed_files(history, history.store)
         checked = check_signatures(file.entries, self.signers) if self.signers else ()
         overrides = self._judged(file, policy, log, None if missing.unlisted else history.store)
 
         def decided(stated: Subject) -> Decision:
-            known = as_git_knows(stated, Path())
-            known = placed(known, policy, self.policy_ref) if self.policy_ref else known
+            """Return the gate's decision for one build, after resolving its commit with git."""
+            known = with_git_details(stated, Path())
+            known = locate_in_branches(known, policy, self.policy_ref) if self.policy_ref else known
             scenarios = forms(history, policy, self.policy_ref, commit=next(iter(known.aliases), ""), stated=known.commit)
-            found = answer(reader, policy, known, now, overrides, checked=checked, forms=scenarios)
-            return with_unindexed(missing, found, policy, known, history.store)
+            found = evaluate_gate(reader, policy, known, now, overrides, checked=checked, sources=scenarios)
+            return apply_unindexed_files(missing, found, policy, known, history.store)
 
         decision = with_releasable_commit(decided(subject), subject, overrides, self.overrides or Path(OVERRIDES), decided)
         if log.problems:
@@ -86,20 +91,25 @@ class Gate(Struct, frozen=True, kw_only=True):
             decision = structs.replace(decision, open=False, exit_code=UNPROVEN, sentence=sentence)
         return decision if self.policy_ref else structs.replace(decision, notes=(*decision.notes, _OF_THE_TREE))
 
-    def _logged(self) -> Chain:
-        from meshkit_chaos.gate.log import GateLog, verify  # noqa: PLC0415  # start-up time
+    def _logged(self) -> VerifiedLog:
+        """Read the gate log and verify its hash chain. A missing log counts as empty."""
+        from meshkit_chaos.gate.audit_log import GateLog, verify_log  # noqa: PLC0415  # start-up time
 
-        return verify(GateLog(self.log).read() if self.log is not None and self.log.exists() else b"")
+        return verify_log(GateLog(self.log).read() if self.log is not None and self.log.exists() else b"")
 
-    def _judged(self, file: Overrides, policy: Policy, log: Chain, store: Store | None) -> Overrides:
-        from meshkit_chaos.gate.renewals import logged_states  # noqa: PLC0415  # start-up time
+    def _judged(self, file: Overrides, policy: Policy, log: VerifiedLog, store: Store | None) -> Overrides:
+        """Return the overrides with their review status, revocations and renewals from git, the log and the store.
+
+        Overrides from the working tree are returned unchanged.
+        """
+        from meshkit_chaos.gate.override_renewals import snapshots_from_log  # noqa: PLC0415  # start-up time
         from meshkit_chaos.gate.stored_decisions import stored_overrides  # noqa: PLC0415  # start-up time
 
         if self.overrides_ref is None:
             return file
         used, revoked = stored_overrides(store) if store is not None else ((), {})
         ended = {one.id: revoked[one.digest] for one in file.entries if one.digest in revoked}
-        file, past = structs.replace(file, revoked=ended | file.revoked), (used, logged_states(log.entries))
+        file, past = structs.replace(file, revoked=ended | file.revoked), (used, snapshots_from_log(log.entries))
         return judged_file(file, self.overrides or Path(OVERRIDES), self.overrides_ref, policy, past)
 
 
@@ -108,14 +118,14 @@ def check_release(gate: Gate, policy: Policy, subject: Subject, *, history: str,
 
     Raises UsageError if the subject lacks the commit or digest by which the policy matches results.
     """
-    from meshkit_chaos.history.plain_reading import PlainHistory  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.history.sqlite_reader import ReadOnlyHistory  # noqa: PLC0415  # start-up time
 
     file = gate.file()
     if not subject.known(policy.match):
         option = "--subject commit=…" if policy.match == "commit" else "--digest FILE"
         raise UsageError(f"the policy has `match: {policy.match}`, so {option} is required", hint=f"add {option}")
     with read_history(history, artifacts=artifacts) as opened:
-        if not isinstance(opened, PlainHistory):  # that is always the first project
+        if not isinstance(opened, ReadOnlyHistory):  # a plain history is always the first project
             reject_renamed_repository(history, artifacts=artifacts)
         decision = gate.decide(opened, opened, policy, subject, SystemClock().wall_ns(), file)
         decision = structs.replace(decision, ci_run=ci_run_url(os.environ))
@@ -134,6 +144,7 @@ def keep_decision(store: Store, decision: Decision) -> None:
 
 
 def file_sha256(path: Path) -> str:
+    """Return the SHA-256 digest of a binary in hexadecimal. Raises UsageError if the file cannot be read."""
     try:
         with path.open("rb") as file:
             return hashlib.file_digest(file, "sha256").hexdigest()
@@ -142,9 +153,10 @@ def file_sha256(path: Path) -> str:
 
 
 def _logged(decision: Decision, log: Path | None) -> Decision:
+    """Append the decision to the gate log if there is one, and return it with the log's new head hash."""
     if log is None:
         return decision
-    from meshkit_chaos.gate.log import GateLog  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.gate.audit_log import GateLog  # noqa: PLC0415  # start-up time
 
-    entry = GateLog(log).append("decision", builtins(decision), at=decision.at)
+    entry = GateLog(log).append("decision", to_plain_data(decision), at=decision.at)
     return structs.replace(decision, log_head=entry.hash)

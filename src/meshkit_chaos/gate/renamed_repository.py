@@ -1,4 +1,4 @@
-"""Notice that a renamed repository has become a second project of a history, which would hide its failures from the gate."""
+"""Detect that a renamed repository has become a second project in a history, hiding its failures from the gate."""
 
 from __future__ import annotations
 
@@ -8,21 +8,21 @@ from typing import Final
 from meshkit_chaos.errors import HistoryProblem
 from meshkit_chaos.history.current_project import this_project
 from meshkit_chaos.history.opening import open_history
-from meshkit_chaos.history.projects import NO_PROJECT, PROJECT_VARIABLE, current
+from meshkit_chaos.history.project_identity import NO_PROJECT, PROJECT_VARIABLE, active_entries
 
 _NEWEST: Final = 50
-"""The number of another project's invocations whose commits are looked for in this repository."""
+"""How many of another project's newest invocations have their commits looked up in this repository."""
 
 
 def reject_renamed_repository(location: str, *, artifacts: str | None) -> None:
-    """Raises HistoryProblem if an earlier project tested commits of this repository, and neither project has a name."""
-    from meshkit_chaos.gate.commits import full_hash  # noqa: PLC0415  # starts git
-    from meshkit_chaos.history.project_areas import in_index  # noqa: PLC0415  # start-up time
+    """Raise HistoryProblem if an earlier project tested this repository's commits and neither project has a name."""
+    from meshkit_chaos.gate.git_commits import full_hash  # noqa: PLC0415  # starts git
+    from meshkit_chaos.history.project_registry import projects_in_index  # noqa: PLC0415  # start-up time
 
     if (project := this_project()).name or not project.repository:
         return
     with open_history(location, artifacts=artifacts, project=NO_PROJECT) as main, main.database.reading() as connection:
-        entries = current(in_index(connection))
+        entries = active_entries(projects_in_index(connection))
     named = {one.area for one in entries if one.name}
     unnamed = [one for one in reversed(entries) if one.area not in named]
     place = next((number for number, one in enumerate(unnamed) if one.repository == project.repository), 0)

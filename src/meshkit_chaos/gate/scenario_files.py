@@ -10,13 +10,13 @@ from pathlib import PurePath
 
 from msgspec import Struct
 
-from meshkit_chaos.gate.demands import easings
-from meshkit_chaos.history.model import PastScenario
+from meshkit_chaos.gate.scenario_strictness import find_relaxations
+from meshkit_chaos.history.data_model import PastScenario
 from meshkit_chaos.scenario.environment import EnvironmentDescription
 from meshkit_chaos.scenario.model import Scenario
 
 
-class Defined(Struct, frozen=True, kw_only=True):
+class DefinedScenario(Struct, frozen=True, kw_only=True):
     """A scenario as defined in ``file`` at ``commit``, with what a checkout of the build needs in order to run it.
 
     ``was`` is its former id. ``environment`` is the path of the environment that its file names. ``needs``: the other files
@@ -57,20 +57,20 @@ class Defined(Struct, frozen=True, kw_only=True):
     @property
     def labels(self) -> PastScenario:
         """The scenario's id, tags, modules and severity, as a placeholder result that requirements can select from."""
-        one = self.scenario
+        scenario = self.scenario
         return PastScenario(
             invocation="",
-            scenario=one.id,
-            title=one.title,
+            scenario=scenario.id,
+            title=scenario.title,
             verdict="not-run",
             sentence="",
             at=0,
             subject={},
             environment="clean",
             environment_class="",
-            severity=one.severity,
-            modules=one.modules,
-            tags=one.tags,
+            severity=scenario.severity,
+            modules=scenario.modules,
+            tags=scenario.tags,
             was=self.was,
         )
 
@@ -97,18 +97,18 @@ class ScenarioFiles(Struct, frozen=True, kw_only=True):
 
     where: str
     why: str = ""
-    defined: tuple[Defined, ...] = ()
+    defined: tuple[DefinedScenario, ...] = ()
     invalid: tuple[str, ...] = ()
     unknown: UnknownLimits | None = None
-    renames: tuple[Defined, ...] = ()
+    renames: tuple[DefinedScenario, ...] = ()
     unmatched: tuple[str, ...] = ()
     invalid_in: str = ""
     unlisted: str = ""
-    on_trunk: tuple[Defined, ...] = ()
+    on_trunk: tuple[DefinedScenario, ...] = ()
     moved: dict[str, str] = {}
     of_build: tuple[str, ...] = ()
 
-    def or_list_branch(self, default_branch: str) -> str:
+    def unlisted_branch_advice(self, default_branch: str) -> str:
         """Return advice to list the release branch in the policy, because its fork point cannot be changed.
 
         Empty unless the build is on an unlisted release branch.
@@ -118,23 +118,25 @@ class ScenarioFiles(Struct, frozen=True, kw_only=True):
         branches = f"branches: [{default_branch}, {self.unlisted}]"
         return f"; or correct the scenario on {self.unlisted}, protect that branch, and add `{branches}` to the policy"
 
-    def variants(self, scenario: str) -> tuple[Defined, ...]:
+    def variants(self, scenario: str) -> tuple[DefinedScenario, ...]:
         """Return every definition of a scenario id. Several files can define the same id."""
         return tuple(definition for definition in self.defined if definition.scenario.id == scenario)
 
-    def find(self, scenario: str, *, file: str = "") -> Defined | None:
+    def find(self, scenario: str, *, file: str = "") -> DefinedScenario | None:
         """Return the scenario with this id, or None. If several files have the id, the one in ``file`` is preferred."""
         found = self.variants(scenario)
         return next((one for one in found if one.file == file.removeprefix("./")), found[0] if found else None)
 
 
-def closest_definition(variants: Sequence[Defined], ran: Scenario, environment: EnvironmentDescription | None) -> Defined:
+def closest_definition(
+    variants: Sequence[DefinedScenario], ran: Scenario, environment: EnvironmentDescription | None
+) -> DefinedScenario:
     """Return the definition that a recorded scenario most resembles: by its content, and then by its environment file."""
     used = PurePath(environment.path if environment is not None else "")
 
-    def distance(definition: Defined) -> tuple[int, bool, bool, int]:
+    def distance(definition: DefinedScenario) -> tuple[int, bool, bool, int]:
         named = PurePath(definition.environment)
-        weaker, stricter = easings(definition.scenario, ran), easings(ran, definition.scenario)
+        weaker, stricter = find_relaxations(definition.scenario, ran), find_relaxations(ran, definition.scenario)
         return len(weaker), named != used, named.name != used.name, len(stricter)
 
     return min(variants, key=distance)

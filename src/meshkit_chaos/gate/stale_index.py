@@ -9,18 +9,18 @@ from msgspec import Struct, structs
 from meshkit_chaos.errors import ChaosError
 from meshkit_chaos.gate.decision import UNPROVEN, Decision
 from meshkit_chaos.gate.policy import Policy
-from meshkit_chaos.gate.subject import Subject
+from meshkit_chaos.gate.release_candidate import Subject
 from meshkit_chaos.history.file_store import Store
-from meshkit_chaos.history.outage import HistoryAway
-from meshkit_chaos.history.reading import IndexReader
-from meshkit_chaos.history.unindexed import unindexed_bundles, unindexed_marks
+from meshkit_chaos.history.index_reader import IndexReader
+from meshkit_chaos.history.outage_retry import HistoryUnavailable
+from meshkit_chaos.history.unindexed_files import unindexed_bundles, unindexed_marks
 
-MOST_JUDGED: Final = 500
+MAX_UNINDEXED_BUNDLES: Final = 500
 """The most unindexed bundles that are evaluated. This is more than concurrent writers can have in progress."""
-_REBUILD: Final = "run `meshkit-chaos history rebuild` to update it"
+_REBUILD_HINT: Final = "run `meshkit-chaos history rebuild` to update it"
 
 
-class Unindexed(Struct, frozen=True, kw_only=True):
+class UnindexedFiles(Struct, frozen=True, kw_only=True):
     """The names of the stored bundles and marks that the index lacks.
 
     ``unlisted``: the error message if the store could not be listed. ``away``: the store was unreachable.
@@ -32,59 +32,63 @@ class Unindexed(Struct, frozen=True, kw_only=True):
     away: bool = False
 
 
-def unindexed(index: IndexReader, store: Store) -> Unindexed:
+def find_unindexed_files(index: IndexReader, store: Store) -> UnindexedFiles:
     """List the stored files that the index lacks.
 
     Call this before deciding, so that anything that is indexed in between is either in the decision or in this list.
     """
     try:
-        return Unindexed(bundles=unindexed_bundles(index, store), marks=unindexed_marks(index, store))
+        return UnindexedFiles(bundles=unindexed_bundles(index, store), marks=unindexed_marks(index, store))
     except ChaosError as error:
-        return Unindexed(unlisted=error.message, away=isinstance(error, HistoryAway))
+        return UnindexedFiles(unlisted=error.message, away=isinstance(error, HistoryUnavailable))
 
 
-def with_unindexed(missing: Unindexed, decision: Decision, policy: Policy, subject: Subject, store: Store) -> Decision:
+def apply_unindexed_files(
+    missing: UnindexedFiles, decision: Decision, policy: Policy, subject: Subject, store: Store
+) -> Decision:
     """Close the gate if unindexed files may count against the build, and otherwise add a note.
 
     Other unindexed files are normal, because imports run all the time.
     """
     if missing.away and decision.open:
-        return _closed(decision, f"the evidence store is unreachable, so try again later: {missing.unlisted}")
+        return _close_decision(decision, f"the evidence store is unreachable, so try again later: {missing.unlisted}")
     if missing.unlisted:
-        return _noted(decision, f"could not check whether the history index is up to date: {missing.unlisted}")
-    if decision.open and (against := _against(missing, policy, subject, store)):
-        return _closed(
-            decision, f"the history index is missing {against}; {_REBUILD}, which also lists any files to restore or remove"
+        return _add_note(decision, f"could not check whether the history index is up to date: {missing.unlisted}")
+    if decision.open and (against := _describe_blocking_files(missing, policy, subject, store)):
+        return _close_decision(
+            decision,
+            f"the history index is missing {against}; {_REBUILD_HINT}, which also lists any files to restore or remove",
         )
     if count := len(missing.bundles) + len(missing.marks):
-        return _noted(
+        return _add_note(
             decision,
-            f"the history index is missing {count} of the files in {store.where}; unless an import is in progress, {_REBUILD}",
+            f"the history index is missing {count} of the files in {store.where}; unless an import is in progress, "
+            f"{_REBUILD_HINT}",
         )
     return decision
 
 
-def _closed(decision: Decision, sentence: str) -> Decision:
+def _close_decision(decision: Decision, sentence: str) -> Decision:
     """Return the decision closed for lack of evidence, with ``sentence`` as its summary."""
     return structs.replace(decision, open=False, exit_code=UNPROVEN, sentence=sentence)
 
 
-def _noted(decision: Decision, note: str) -> Decision:
+def _add_note(decision: Decision, note: str) -> Decision:
     return structs.replace(decision, notes=(*decision.notes, note))
 
 
-def _against(missing: Unindexed, policy: Policy, subject: Subject, store: Store) -> str:
+def _describe_blocking_files(missing: UnindexedFiles, policy: Policy, subject: Subject, store: Store) -> str:
     """Describe the first unindexed file that may count against the build, or return an empty string."""
     if missing.marks:
         return f"the invalidation record of a run ({missing.marks[0]})"
-    if len(missing.bundles) > MOST_JUDGED:
+    if len(missing.bundles) > MAX_UNINDEXED_BUNDLES:
         return f"{len(missing.bundles)} invocations that are stored in {store.where}"
-    return next(filter(None, (_no_pass_in(name, policy, subject, store) for name in missing.bundles)), "")
+    return next(filter(None, (_describe_blocking_bundle(name, policy, subject, store) for name in missing.bundles)), "")
 
 
-def _no_pass_in(name: str, policy: Policy, subject: Subject, store: Store) -> str:
+def _describe_blocking_bundle(name: str, policy: Policy, subject: Subject, store: Store) -> str:
     """Describe a result in an unindexed bundle that may count against the build, or return an empty string."""
-    from meshkit_chaos.history.index import read_bundle  # noqa: PLC0415  # rarely needed, slow to import
+    from meshkit_chaos.history.repository import read_bundle  # noqa: PLC0415  # rarely needed, slow to import
 
     try:
         results = read_bundle(name, store.read(name)).scenarios

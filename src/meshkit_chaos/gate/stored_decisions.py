@@ -14,22 +14,22 @@ import msgspec
 from msgspec import structs
 
 from meshkit_chaos.errors import ChaosError, HistoryProblem
+from meshkit_chaos.gate.audit_log import LogEntry
 from meshkit_chaos.gate.decision import Decision
-from meshkit_chaos.gate.log import LogEntry
+from meshkit_chaos.gate.override_renewals import OverridesSnapshot, snapshot_overrides
+from meshkit_chaos.gate.override_validation import REVOKED_PREFIX
 from meshkit_chaos.gate.overrides import Override, Overrides
-from meshkit_chaos.gate.renewals import State, state_of
-from meshkit_chaos.gate.waiving import REVOKED_BY
-from meshkit_chaos.history.decisions import checked_decision, decision_name, decision_names, used_override
+from meshkit_chaos.history.decision_files import decision_name, decision_names, used_override, verify_decision_file
 from meshkit_chaos.history.file_store import Store
-from meshkit_chaos.slo.codec import builtins, decode, encode
+from meshkit_chaos.json_codec import decode, encode, to_plain_data
 
-_NEWEST: Final = 300
+_MAX_DECISIONS: Final = 300
 
 
 def store_decision(store: Store, decision: Decision) -> str:
     """Store a decision and return its file name. Storing it twice keeps one copy. Raises ChaosError."""
     data = encode(structs.replace(decision, log_head=""))
-    name = decision_name(data, at=decision.at, override=bool(decision.accepted or revoked_in([decision])))
+    name = decision_name(data, at=decision.at, override=bool(decision.accepted or find_revocations([decision])))
     store.add({name: data})
     return name
 
@@ -38,7 +38,7 @@ def read_decision(store: Store, name: str) -> Decision | None:
     """Read a stored decision, or return None for an invalid file. Raises HistoryProblem if the store cannot be read."""
     data = store.read(name)
     try:
-        decision = decode(checked_decision(name, data), Decision)
+        decision = decode(verify_decision_file(name, data), Decision)
     except (HistoryProblem, msgspec.MsgspecError, ValueError):
         return None
     instants = (decision.at, *(at for entry in decision.accepted for at in (entry.created, entry.expires)))
@@ -50,7 +50,7 @@ class StoredDecisions:
 
     def __init__(self, store: Store) -> None:
         self._store = store
-        self._read = lru_cache(maxsize=4 * _NEWEST)(partial(read_decision, store))
+        self._read = lru_cache(maxsize=4 * _MAX_DECISIONS)(partial(read_decision, store))
 
     def newest(self) -> tuple[Decision, ...]:
         """Return the newest decisions and the newest that used an override, oldest first.
@@ -60,7 +60,10 @@ class StoredDecisions:
         try:
             names = decision_names(self._store)
             return tuple(
-                filter(None, map(self._read, sorted({*names[-_NEWEST:], *[*filter(used_override, names)][-_NEWEST:]})))
+                filter(
+                    None,
+                    map(self._read, sorted({*names[-_MAX_DECISIONS:], *[*filter(used_override, names)][-_MAX_DECISIONS:]})),
+                )
             )
         except ChaosError:
             return ()
@@ -72,7 +75,7 @@ def used_overrides(decisions: Iterable[Decision]) -> tuple[Override, ...]:
     return tuple(sorted(found.values(), key=lambda entry: entry.created))
 
 
-def with_stored(entries: Sequence[LogEntry], decisions: Iterable[Decision]) -> tuple[LogEntry, ...]:
+def merge_stored_decisions(entries: Sequence[LogEntry], decisions: Iterable[Decision]) -> tuple[LogEntry, ...]:
     """Return a log's entries together with the stored decisions that it lacks, oldest first.
 
     The added entries have no hash.
@@ -80,30 +83,32 @@ def with_stored(entries: Sequence[LogEntry], decisions: Iterable[Decision]) -> t
     logged = {entry.at for entry in entries if entry.kind == "decision"}
     lacking = (one for one in decisions if one.at not in logged)
     more = [
-        LogEntry(seq=seq, at=one.at, kind="decision", body=builtins(one), before="")
+        LogEntry(seq=seq, at=one.at, kind="decision", body=to_plain_data(one), before="")
         for seq, one in enumerate(lacking, len(entries))
     ]
     return tuple(sorted((*entries, *more), key=lambda entry: entry.at)) if more else tuple(entries)
 
 
-def stored_overrides(store: Store) -> tuple[tuple[State, ...], dict[str, str]]:
+def stored_overrides(store: Store) -> tuple[tuple[OverridesSnapshot, ...], dict[str, str]]:
     """Return the overrides that stored decisions used, as snapshots for counting renewals, and the revoked ones.
 
     Raises ChaosError.
     """
-    decisions = list(_with_override(store))
-    return tuple(state_of(Overrides(entries=(entry,))) for entry in used_overrides(decisions)), revoked_in(decisions)
+    decisions = list(_read_override_decisions(store))
+    return tuple(snapshot_overrides(Overrides(entries=(entry,))) for entry in used_overrides(decisions)), find_revocations(
+        decisions
+    )
 
 
-def revoked_in(decisions: Iterable[Decision]) -> dict[str, str]:
+def find_revocations(decisions: Iterable[Decision]) -> dict[str, str]:
     """Return who revoked an override and why, by its digest, as recorded in decisions.
 
     The branch that held the revocation may be deleted later.
     """
     uses = (use for decision in decisions for use in decision.overrides)
-    return {use.digest: use.sentence.removeprefix(REVOKED_BY) for use in uses if use.refusal == "revoked" and use.digest}
+    return {use.digest: use.sentence.removeprefix(REVOKED_PREFIX) for use in uses if use.refusal == "revoked" and use.digest}
 
 
-def _with_override(store: Store) -> Iterator[Decision]:
+def _read_override_decisions(store: Store) -> Iterator[Decision]:
     """Read the stored decisions that used an override or saw a revocation."""
     return filter(None, (read_decision(store, name) for name in filter(used_override, decision_names(store))))

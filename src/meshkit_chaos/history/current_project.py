@@ -1,4 +1,4 @@
-"""Which project a command is about."""
+"""Determine the current project, which selects the part of a shared history that a command uses."""
 
 from __future__ import annotations
 
@@ -6,15 +6,18 @@ import os
 from pathlib import Path
 from typing import Final
 
-from meshkit_chaos.history.projects import PROJECT_VARIABLE, Project, repository_of
+from meshkit_chaos.history.project_identity import PROJECT_VARIABLE, Project, normalise_repository_url
 
 PLACEHOLDER: Final = "the mesh"
-"""What ``notify init`` writes if it knows no better name. It does not tell projects apart."""
+"""The project name that ``notify init`` writes if it finds no better one. It does not identify a project."""
 _ROUTES: Final = "chaos-notify.yaml"
 
 
 def this_project(routes_project: str | None = None) -> Project:
-    """The project named in the variable, or else the one of the routes file and of the git remote ``origin``."""
+    """Return the project that its environment variable names, or else the one of the routes file and git remote.
+
+    ``routes_project`` is the name in the routes file, if the caller has already read it. The remote is ``origin``.
+    """
     if name := os.environ.get(PROJECT_VARIABLE, "").strip():
         return Project(name=name)
     name = routes_project if routes_project is not None else _name_in(Path(_ROUTES))
@@ -22,19 +25,23 @@ def this_project(routes_project: str | None = None) -> Project:
 
 
 def repository_in(folder: Path) -> str:
+    """Return the repository name from the git remote ``origin`` in ``folder``, or an empty string."""
     from meshkit_chaos.git import git_text  # noqa: PLC0415  # starts git
 
-    return repository_of(git_text(folder, "config", "--get", "remote.origin.url"))
+    return normalise_repository_url(git_text(folder, "config", "--get", "remote.origin.url"))
 
 
 def _name_in(file: Path) -> str:
-    """Only this one key is read, so a mistake elsewhere in the file does not change the project."""
+    """Return ``project`` from a routes file, or an empty string.
+
+    Only this key is read, so that a mistake elsewhere in the file does not change the project.
+    """
     try:
         data = file.read_bytes()
     except OSError:
         return ""
-    from meshkit_chaos.scenario.yaml_positions import compose  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.config.yaml_nodes import parse_yaml  # noqa: PLC0415  # start-up time
 
-    root = compose(data, path=str(file)).root
+    root = parse_yaml(data, path=str(file)).root
     name = root.data.get("project") if root is not None and isinstance(root.data, dict) else None
     return name.strip() if isinstance(name, str) else ""

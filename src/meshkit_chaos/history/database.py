@@ -21,20 +21,20 @@ from sqlalchemy.exc import DBAPIError, OperationalError, SQLAlchemyError
 
 from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.errors import HistoryProblem
-from meshkit_chaos.history import additions
-from meshkit_chaos.history.layout import HEAD
-from meshkit_chaos.history.liveness import replace_dead_connections
-from meshkit_chaos.history.noting import note_changes
-from meshkit_chaos.history.outage import NO_RETRY, HistoryAway, Retry
-from meshkit_chaos.history.tables import metadata
+from meshkit_chaos.history import optional_tables
+from meshkit_chaos.history.change_triggers import create_change_triggers
+from meshkit_chaos.history.connection_liveness import replace_dead_connections
+from meshkit_chaos.history.index_tables import metadata
+from meshkit_chaos.history.outage_retry import NO_RETRY, HistoryUnavailable, Retry
+from meshkit_chaos.history.schema_info import SCHEMA_VERSION
 
-_WAIT_MS: Final = 60_000
-_WRITES: Final = "meshkit_chaos_writes"
+_BUSY_TIMEOUT_MS: Final = 60_000
+_WRITE_OPTION: Final = "meshkit_chaos_writes"
 _MIGRATION_LOCK: Final = 0x6D65_7368
 """The id of the advisory lock for migrations. It is arbitrary, but must be the same in every version."""
 
 
-NOW: Final = {
+NOW_QUERIES: Final = {
     "sqlite": "SELECT CAST((julianday('now') - 2440587.5) * 86400000.0 AS INTEGER) * 1000000",
     "postgresql": "SELECT CAST(extract(epoch FROM clock_timestamp()) * 1000 AS BIGINT) * 1000000",
 }
@@ -43,12 +43,12 @@ _HAS_VERSION: Final = {
     "sqlite": "SELECT 1 FROM sqlite_master WHERE name = 'alembic_version'",
     "postgresql": "SELECT 1 FROM pg_class WHERE relname = 'alembic_version' AND pg_table_is_visible(oid)",
 }
-_AWAY: Final = ("08", "25P03", "53300", "57P01", "57P02", "57P03")
+_TRANSIENT_CODES: Final = ("08", "25P03", "53300", "57P01", "57P02", "57P03")
 """PostgreSQL's codes for a lost connection, too many connections, and a server that stops or starts."""
-_NOT_LET_IN: Final = ("authentication", "password", "pg_hba", "does not exist", "permission denied", "certificate")
+_PERMANENT_ERROR_WORDS: Final = ("authentication", "password", "pg_hba", "does not exist", "permission denied", "certificate")
 """Words in a connection error, which has no code, that show that retrying will not help."""
 
-_STATE: Final = {
+_CHANGE_TOKEN_QUERIES: Final = {
     "sqlite": "PRAGMA data_version",
     "postgresql": "SELECT concat(pg_current_snapshot(), CASE WHEN pg_is_in_recovery() THEN pg_last_wal_replay_lsn() END)",
 }
@@ -69,10 +69,10 @@ class Database:
         self._engine = engine
         self.retry = retry
         self.name = name
-        self._only_read = False
-        self._asking = threading.Lock()
+        self._read_only = False
+        self._watch_lock = threading.Lock()
         self._watch: Connection | None = None
-        self._watches = 0
+        self._watch_count = 0
         self._file: tuple[int, int] | None = None
 
     @property
@@ -80,15 +80,15 @@ class Database:
         return self._engine.dialect.name == "sqlite"
 
     @property
-    def watch(self) -> int:
+    def generation(self) -> int:
         """A counter that changes when ``change_token`` reconnects, after which the database may be a different one."""
-        return self._watches
+        return self._watch_count
 
-    def only_read(self) -> None:
+    def make_read_only(self) -> None:
         """Make all further connections read-only, so that neither our code nor an injected query can write."""
-        self._only_read = True
+        self._read_only = True
         self._engine.dispose()
-        event.listen(self._engine, "connect", _refuse_writes_in_sqlite if self.is_sqlite else _refuse_writes_in_postgres)
+        event.listen(self._engine, "connect", _set_sqlite_read_only if self.is_sqlite else _set_postgres_read_only)
 
     @contextlib.contextmanager
     def reading(self, *, snapshot: bool = True) -> Iterator[Connection]:
@@ -96,7 +96,7 @@ class Database:
 
         A single query needs no ``snapshot``, which saves two round trips.
         """
-        level = "REPEATABLE READ" if snapshot or self._only_read else "AUTOCOMMIT"
+        level = "REPEATABLE READ" if snapshot or self._read_only else "AUTOCOMMIT"
         options = {} if self.is_sqlite else {"isolation_level": level}
         with self._told(), self._engine.connect().execution_options(**options) as connection, connection.begin():
             yield connection
@@ -104,11 +104,11 @@ class Database:
     @contextlib.contextmanager
     def writing(self) -> Iterator[Connection]:
         """Open an atomic write transaction, which is on disk when it ends."""
-        if self._only_read:
+        if self._read_only:
             raise HistoryProblem(
                 f"the history in {self.name} was opened read-only", hint="this is a bug in meshkit-chaos; please report it"
             )
-        with self._told(), self._engine.connect().execution_options(**{_WRITES: True}) as connection, connection.begin():
+        with self._told(), self._engine.connect().execution_options(**{_WRITE_OPTION: True}) as connection, connection.begin():
             yield connection
 
     def state(self) -> str:
@@ -119,15 +119,15 @@ class Database:
         change although this data did not, but never the reverse. A replaced SQLite file counts as another database. Raises
         HistoryProblem if the database no longer exists.
         """
-        with self._told(), self._asking:
-            self._follow_file()
+        with self._told(), self._watch_lock:
+            self._reconnect_if_replaced()
             try:
-                return self._state()
+                return self._query_change_token()
             except SQLAlchemyError:  # the server may have restarted
-                self._look_away()
-                return self._state()
+                self._close_watch_connection()
+                return self._query_change_token()
 
-    def _follow_file(self) -> None:
+    def _reconnect_if_replaced(self) -> None:
         """Drop all connections if the SQLite file was replaced, because they would keep reading the old file."""
         if not self.is_sqlite:
             return
@@ -138,11 +138,11 @@ class Database:
             raise HistoryProblem(problem, hint="restore it, or recreate it with `meshkit-chaos history rebuild`") from error
         file = found.st_dev, found.st_ino
         if file != self._file:
-            self._look_away()
+            self._close_watch_connection()
             self._engine.dispose()
             self._file = file
 
-    def _state(self) -> str:
+    def _query_change_token(self) -> str:
         """Query the change token on the dedicated connection.
 
         Each query has its own transaction, because a longer one would always see the same state. SQLite's counter restarts for
@@ -151,11 +151,13 @@ class Database:
         if self._watch is None:
             options = {} if self.is_sqlite else {"isolation_level": "AUTOCOMMIT"}
             self._watch = self._engine.connect().execution_options(**options)
-            self._watches += 1
+            self._watch_count += 1
         with self._watch.begin():
-            return f"{self._watches}:{self._watch.exec_driver_sql(_STATE[self._engine.dialect.name]).scalar()}"
+            return (
+                f"{self._watch_count}:{self._watch.exec_driver_sql(_CHANGE_TOKEN_QUERIES[self._engine.dialect.name]).scalar()}"
+            )
 
-    def _look_away(self) -> None:
+    def _close_watch_connection(self) -> None:
         """Close the dedicated connection that polls for changes."""
         if self._watch is not None:
             self._watch.invalidate()
@@ -163,8 +165,8 @@ class Database:
             self._watch = None
 
     def close(self) -> None:
-        with self._asking:
-            self._look_away()
+        with self._watch_lock:
+            self._close_watch_connection()
         self._engine.dispose()
 
     @contextlib.contextmanager
@@ -173,20 +175,20 @@ class Database:
         try:
             yield
         except (DBAPIError, SQLAlchemyError) as error:
-            raise _problem(self.name, error) from error
+            raise _to_history_problem(self.name, error) from error
 
 
 def database_ns(connection: Connection) -> int:
     """Return the database's current time in ns since the epoch, which is the same clock for all clients."""
-    return int(connection.exec_driver_sql(NOW[connection.dialect.name]).scalar_one())
+    return int(connection.exec_driver_sql(NOW_QUERIES[connection.dialect.name]).scalar_one())
 
 
 def open_sqlite(path: Path) -> Database:
     """Open a SQLite history database, creating the file if necessary. Raises HistoryProblem."""
-    engine = sa.create_engine(URL.create("sqlite", database=str(path)), connect_args={"timeout": _WAIT_MS / 1000})
+    engine = sa.create_engine(URL.create("sqlite", database=str(path)), connect_args={"timeout": _BUSY_TIMEOUT_MS / 1000})
     event.listen(engine, "connect", _prepare_sqlite)
     event.listen(engine, "begin", _begin_sqlite)
-    return _opened(engine, name=str(path))
+    return _open_and_migrate(engine, name=str(path))
 
 
 def open_postgres(url: str, *, retry: Retry = NO_RETRY, area: str = "") -> Database:
@@ -211,19 +213,19 @@ def open_postgres(url: str, *, retry: Retry = NO_RETRY, area: str = "") -> Datab
     name = shown.render_as_string(hide_password=True).replace("+psycopg", "", 1)
     if area:
         try:
-            schema = retry(_project_schema, Database(engine, name=name), area)
+            schema = retry(_ensure_project_schema, Database(engine, name=name), area)
         finally:
             engine.dispose()
         options = f"{where.query.get('options', '')} -csearch_path={schema}".strip()
         return open_postgres(where.update_query_dict({"options": options}).render_as_string(hide_password=False), retry=retry)
-    return _opened(engine, name=name, retry=retry)
+    return _open_and_migrate(engine, name=name, retry=retry)
 
 
-def _project_schema(database: Database, area: str) -> str:
+def _ensure_project_schema(database: Database, area: str) -> str:
     """Return the name of the PostgreSQL schema for a project's area, creating the schema if it is missing."""
     with database.reading(snapshot=False) as connection:
-        around = str(connection.exec_driver_sql("SELECT current_schema()").scalar())
-        schema = re.sub(r"[^a-z0-9_]", "_", f"{'chaos' if around == 'public' else around.lower()[:20]}_{area}")
+        current = str(connection.exec_driver_sql("SELECT current_schema()").scalar())
+        schema = re.sub(r"[^a-z0-9_]", "_", f"{'chaos' if current == 'public' else current.lower()[:20]}_{area}")
         if connection.execute(sa.text("SELECT 1 FROM pg_namespace WHERE nspname = :name"), {"name": schema}).scalar():
             return schema
         if not connection.exec_driver_sql("SELECT has_database_privilege(current_database(), 'CREATE')").scalar():
@@ -231,12 +233,12 @@ def _project_schema(database: Database, area: str) -> str:
                 f"this project needs the schema {schema} in {database.name}, and this user may not create it",
                 hint=f"as the owner of the database, run: CREATE SCHEMA {schema} AUTHORIZATION this_user",
             )
-    with _migrating(database) as connection:
+    with _migration_transaction(database) as connection:
         connection.exec_driver_sql(f'CREATE SCHEMA IF NOT EXISTS "{schema}"')
     return schema
 
 
-def _opened(engine: Engine, *, name: str, retry: Retry = NO_RETRY) -> Database:
+def _open_and_migrate(engine: Engine, *, name: str, retry: Retry = NO_RETRY) -> Database:
     database = Database(engine, name=name, retry=retry)
     try:
         retry(_migrate, database)
@@ -249,40 +251,40 @@ def _opened(engine: Engine, *, name: str, retry: Retry = NO_RETRY) -> Database:
 def _prepare_sqlite(connection: Any, _: object) -> None:
     """Configure a SQLite connection for explicit transactions, and for WAL so that readers never wait."""
     connection.isolation_level = None
-    for pragma in (f"busy_timeout = {_WAIT_MS}", "journal_mode = WAL", "synchronous = FULL", "foreign_keys = ON"):
+    for pragma in (f"busy_timeout = {_BUSY_TIMEOUT_MS}", "journal_mode = WAL", "synchronous = FULL", "foreign_keys = ON"):
         connection.execute(f"PRAGMA {pragma}").close()
 
 
-def _refuse_writes_in_sqlite(connection: Any, _: object) -> None:
+def _set_sqlite_read_only(connection: Any, _: object) -> None:
     connection.execute("PRAGMA query_only = ON").close()
 
 
-def _refuse_writes_in_postgres(connection: Any, _: object) -> None:
+def _set_postgres_read_only(connection: Any, _: object) -> None:
     connection.read_only = True
 
 
 def _begin_sqlite(connection: Connection) -> None:
     """Begin a SQLite transaction, taking the write lock immediately if it is a write transaction."""
-    connection.exec_driver_sql("BEGIN IMMEDIATE" if connection.get_execution_options().get(_WRITES) else "BEGIN")
+    connection.exec_driver_sql("BEGIN IMMEDIATE" if connection.get_execution_options().get(_WRITE_OPTION) else "BEGIN")
 
 
 def _migrate(database: Database) -> None:
     """Upgrade the database to the newest schema, and create missing optional tables if possible."""
     with database.reading(snapshot=False) as connection:
-        found = _version(connection)
-        lacking = found == HEAD and additions.missing(connection)
-    if found != HEAD:
-        with _migrating(database) as connection:
-            found = _version(connection)  # another process may have migrated it
-            if found != HEAD:
+        found = _schema_version(connection)
+        lacking = found == SCHEMA_VERSION and optional_tables.can_create_missing(connection)
+    if found != SCHEMA_VERSION:
+        with _migration_transaction(database) as connection:
+            found = _schema_version(connection)  # another process may have migrated it
+            if found != SCHEMA_VERSION:
                 _upgrade(connection, found, name=database.name)
     elif lacking:
-        with contextlib.suppress(HistoryProblem), _migrating(database) as connection:  # reading works without them
-            additions.make(connection)
+        with contextlib.suppress(HistoryProblem), _migration_transaction(database) as connection:  # reading works without them
+            optional_tables.create_missing(connection)
 
 
 @contextlib.contextmanager
-def _migrating(database: Database) -> Iterator[Connection]:
+def _migration_transaction(database: Database) -> Iterator[Connection]:
     """Open a write transaction that excludes other schema changes."""
     with database.writing() as connection:
         if not database.is_sqlite:
@@ -290,19 +292,19 @@ def _migrating(database: Database) -> Iterator[Connection]:
         yield connection
 
 
-def _version(connection: Connection) -> str | None:
+def _schema_version(connection: Connection) -> str | None:
     if not connection.exec_driver_sql(_HAS_VERSION[connection.dialect.name]).scalar():
         return None
     return connection.exec_driver_sql("SELECT version_num FROM alembic_version").scalar()
 
 
-def _upgrade(connection: Connection, found: str | None, *, name: str) -> None:
+def _upgrade(connection: Connection, version: str | None, *, name: str) -> None:
     """Create or migrate the tables from the given schema version. Raises HistoryProblem if that version is too new."""
-    if found in additions.UNRELEASED:
-        additions.bring_back(connection, found)
+    if version in optional_tables.UNRELEASED_SCHEMAS:
+        optional_tables.convert_unreleased_schema(connection, version)
         return
-    if found is None and not sa.inspect(connection).get_table_names():
-        _make(connection)
+    if version is None and not sa.inspect(connection).get_table_names():
+        _create_schema(connection)
         return
     from alembic import command  # noqa: PLC0415  # only needed for a migration
     from alembic.config import Config  # noqa: PLC0415  # as above
@@ -311,42 +313,42 @@ def _upgrade(connection: Connection, found: str | None, *, name: str) -> None:
     config = Config()
     config.set_main_option("script_location", str(Path(__file__).with_name("migrations")).replace("%", "%%"))
     known = {script.revision for script in ScriptDirectory.from_config(config).walk_revisions()}
-    if found is not None and found not in known:
+    if version is not None and version not in known:
         raise HistoryProblem(
-            f"the history in {name} has schema version {found}, but this version supports only up to {HEAD}",
+            f"the history in {name} has schema version {version}, but this version supports only up to {SCHEMA_VERSION}",
             hint="it was written by a newer meshkit-chaos: upgrade, or use another --history",
         )
     config.attributes["connection"] = connection
     command.upgrade(config, "head")
-    additions.make(connection)
+    optional_tables.create_missing(connection)
 
 
-def _make(connection: Connection) -> None:
+def _create_schema(connection: Connection) -> None:
     """Create all tables of a new index directly, because importing alembic takes longer than creating them."""
     metadata.create_all(connection, checkfirst=False)
-    note_changes(connection)
+    create_change_triggers(connection)
     connection.execute(sa.text("CREATE TABLE alembic_version (version_num VARCHAR(32) NOT NULL PRIMARY KEY)"))
-    connection.execute(sa.text("INSERT INTO alembic_version VALUES (:head)"), {"head": HEAD})
+    connection.execute(sa.text("INSERT INTO alembic_version VALUES (:head)"), {"head": SCHEMA_VERSION})
 
 
-def _is_away(error: SQLAlchemyError) -> bool:
+def _is_transient(error: SQLAlchemyError) -> bool:
     """Return whether a database error means that the server is temporarily unavailable."""
     cause = getattr(error, "orig", None)
     code: str | None = getattr(cause, "sqlstate", "")
     if code is None:
-        return isinstance(error, OperationalError) and not any(words in str(cause) for words in _NOT_LET_IN)
-    return code.startswith(_AWAY)
+        return isinstance(error, OperationalError) and not any(words in str(cause) for words in _PERMANENT_ERROR_WORDS)
+    return code.startswith(_TRANSIENT_CODES)
 
 
-def _problem(name: str, error: SQLAlchemyError) -> HistoryProblem:
+def _to_history_problem(name: str, error: SQLAlchemyError) -> HistoryProblem:
     """Convert a database error into a HistoryProblem with a suitable hint."""
     cause = str(getattr(error, "orig", None) or error).strip().splitlines()[0]
-    if _is_away(error):
-        return HistoryAway(
+    if _is_transient(error):
+        return HistoryUnavailable(
             f"the history in {name} cannot be used: {cause}", hint="check its address, and that its server is running"
         )
     if "locked" in cause or "busy" in cause:
-        hint = f"another process has locked it for {_WAIT_MS // 1000} s; try again when that process has finished"
+        hint = f"another process has locked it for {_BUSY_TIMEOUT_MS // 1000} s; try again when that process has finished"
     elif "not a database" in cause or "malformed" in cause:
         hint = "to recreate the index, move it away and run `meshkit-chaos history rebuild`"
     else:

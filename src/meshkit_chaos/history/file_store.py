@@ -16,9 +16,9 @@ from pathlib import Path
 from typing import Final, Protocol
 
 from meshkit_chaos.errors import HistoryProblem
-from meshkit_chaos.history.evidence import digest
+from meshkit_chaos.history.evidence_files import digest
 
-LARGEST: Final = 256 * 2**20
+MAX_FILE_BYTES: Final = 256 * 2**20
 """The size limit for one stored file. Anything larger was not written by this program."""
 _NAME: Final = re.compile(r"[a-z0-9][A-Za-z0-9_-]*(?:/[A-Za-z0-9][A-Za-z0-9_.-]*)*")
 
@@ -56,7 +56,7 @@ class Store(FileStore, Protocol):
         ...
 
 
-def is_name(name: str) -> bool:
+def is_safe_name(name: str) -> bool:
     """Return whether a file name is valid and cannot escape from any kind of store."""
     return len(name) <= 400 and _NAME.fullmatch(name) is not None
 
@@ -78,9 +78,9 @@ class FolderStore:
         return str(self._folder)
 
     def names(self, below: str = "") -> frozenset[str]:
-        return frozenset(filter(is_name, self._files(f"{below}/" if below else "")))
+        return frozenset(filter(is_safe_name, self._walk_files(f"{below}/" if below else "")))
 
-    def _files(self, prefix: str) -> Iterator[str]:
+    def _walk_files(self, prefix: str) -> Iterator[str]:
         """Yield the names of all regular files below a prefix, without following links."""
         try:
             with os.scandir(self._folder / prefix) as entries:
@@ -88,24 +88,25 @@ class FolderStore:
                     if entry.is_file(follow_symlinks=False):
                         yield prefix + entry.name
                     elif entry.is_dir(follow_symlinks=False):
-                        yield from self._files(f"{prefix}{entry.name}/")
+                        yield from self._walk_files(f"{prefix}{entry.name}/")
         except FileNotFoundError:
             return
         except OSError as error:
-            raise self._problem("read", error, prefix) from error
+            raise self._io_problem("read", error, prefix) from error
 
     def read(self, name: str) -> bytes:
         try:
-            descriptor = os.open(self._path(name), os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK)
+            descriptor = os.open(self._safe_path(name), os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK)
             with os.fdopen(descriptor, "rb") as file:
                 if not stat.S_ISREG(os.fstat(descriptor).st_mode):
                     raise HistoryProblem(
-                        f"{self._path(name)} is not a regular file", hint="remove it; the history stores only regular files"
+                        f"{self._safe_path(name)} is not a regular file",
+                        hint="remove it; the history stores only regular files",
                     )
-                data = file.read(LARGEST + 1)
+                data = file.read(MAX_FILE_BYTES + 1)
         except OSError as error:
-            raise self._problem("read", error, name) from error
-        refuse_large(len(data), f"{self.where}/{name}")
+            raise self._io_problem("read", error, name) from error
+        check_file_size(len(data), f"{self.where}/{name}")
         return data
 
     def add(self, files: Mapping[str, bytes]) -> int:
@@ -113,14 +114,14 @@ class FolderStore:
         # Sync last, so that one disk write serves all directories, including those of an interrupted attempt.
         for folder in {name.rpartition("/")[0] for name in files} if added else ():
             try:
-                _sync(self._folder / folder)
+                _fsync_directory(self._folder / folder)
             except OSError as error:
-                raise self._problem("written", error, folder) from error
+                raise self._io_problem("written", error, folder) from error
         return added
 
     def _add(self, name: str, data: bytes) -> bool:
         """Write one file atomically unless it exists, and return whether it was written."""
-        path = self._path(name)
+        path = self._safe_path(name)
         if os.path.lexists(path):
             return False
         temporary = path.with_name(f".{path.name}.{secrets.token_hex(6)}")
@@ -134,7 +135,7 @@ class FolderStore:
         except FileExistsError:
             return False
         except OSError as error:
-            raise self._problem("written", error, name) from error
+            raise self._io_problem("written", error, name) from error
         finally:
             with contextlib.suppress(OSError):
                 temporary.unlink(missing_ok=True)
@@ -142,13 +143,13 @@ class FolderStore:
 
     def remove(self, name: str) -> None:
         try:
-            self._path(name).unlink(missing_ok=True)
+            self._safe_path(name).unlink(missing_ok=True)
         except OSError as error:
-            raise self._problem("removed", error, name) from error
+            raise self._io_problem("removed", error, name) from error
 
-    def _path(self, name: str) -> Path:
+    def _safe_path(self, name: str) -> Path:
         """Return the path of a stored file. Raises HistoryProblem if the name is invalid or leads outside the store."""
-        if not is_name(name):
+        if not is_safe_name(name):
             raise HistoryProblem(f"{name[:200]!r} is not a valid file name in a history")
         path = self._folder / name
         between = path.parents[: name.count("/")]
@@ -156,24 +157,24 @@ class FolderStore:
             raise HistoryProblem(f"{path.parent} points outside {self._folder}", hint="remove that symbolic link")
         return path
 
-    def _problem(self, done: str, error: OSError, name: str = "") -> HistoryProblem:
+    def _io_problem(self, action: str, error: OSError, name: str = "") -> HistoryProblem:
         """Convert an OS error into a HistoryProblem. ``action`` completes the message "cannot be …"."""
         return HistoryProblem(
-            f"{self._folder / name} cannot be {done}: {error.strerror}",
+            f"{self._folder / name} cannot be {action}: {error.strerror}",
             hint="check that it exists, its permissions, and the free disk space",
         )
 
 
-def refuse_large(size: int, what: str) -> None:
+def check_file_size(size: int, label: str) -> None:
     """Raise HistoryProblem if a size exceeds the limit for a stored file."""
-    if size > LARGEST:
+    if size > MAX_FILE_BYTES:
         raise HistoryProblem(
-            f"{what} is larger than {LARGEST} bytes",
+            f"{label} is larger than {MAX_FILE_BYTES} bytes",
             hint="meshkit-chaos never stores a file this large, so check where the file came from",
         )
 
 
-def _sync(folder: Path) -> None:
+def _fsync_directory(folder: Path) -> None:
     descriptor = os.open(folder, os.O_RDONLY)
     try:
         os.fsync(descriptor)

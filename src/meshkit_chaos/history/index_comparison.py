@@ -10,10 +10,10 @@ from dataclasses import dataclass
 
 from msgspec import structs
 
-from meshkit_chaos.history.deriving import past_objectives
-from meshkit_chaos.history.model import InvocationResults, PastInvocation, PastObjective, PastRun, PastScenario, RunContext
-from meshkit_chaos.judge.phrases import listed
+from meshkit_chaos.history.data_model import InvocationResults, PastInvocation, PastObjective, PastRun, PastScenario, RunContext
+from meshkit_chaos.history.result_conversion import past_objectives
 from meshkit_chaos.judge.verdict import InvocationVerdict
+from meshkit_chaos.text_formatting import format_list
 
 
 @dataclass(frozen=True, slots=True)
@@ -27,39 +27,45 @@ class IndexDifference:
     damage: bool = True
 
 
-def compare(stored: InvocationResults, again: InvocationResults, original: InvocationVerdict | None) -> IndexDifference | None:
+def compare_with_index(
+    stored: InvocationResults, evaluated: InvocationResults, original: InvocationVerdict | None
+) -> IndexDifference | None:
     """Return how an indexed invocation differs from its new evaluation, or None if they agree.
 
     ``original`` is the ``verdict.json`` that was stored with the result, if any.
     """
-    indexed = {one.scenario: _facts(one) for one in stored[1]}
-    current = {one.scenario: _facts(_as_far_as_known(one, indexed.get(one.scenario))) for one in again[1]}
-    if _recorded_of_invocation(stored[0]) != _recorded_of_invocation(again[0]) or indexed.keys() != current.keys():
+    indexed = {one.scenario: _comparable_facts(one) for one in stored[1]}
+    current = {
+        one.scenario: _comparable_facts(_without_unindexed_fields(one, indexed.get(one.scenario))) for one in evaluated[1]
+    }
+    if _recorded_invocation_fields(stored[0]) != _recorded_invocation_fields(evaluated[0]) or indexed.keys() != current.keys():
         return IndexDifference("the index and the bundle disagree about the invocation's build, time or scenarios")
     differing = sorted(name for name in indexed if indexed[name] != current[name])
-    if not differing and (stored[0].verdict, stored[0].environment) == (again[0].verdict, again[0].environment):
+    if not differing and (stored[0].verdict, stored[0].environment) == (evaluated[0].verdict, evaluated[0].environment):
         return None
-    if altered := [name for name in differing if _recorded(indexed[name]) != _recorded(current[name])]:
-        return IndexDifference(f"the index and the bundle disagree about the runs of {listed(altered)}")
-    if replanned := [name for name in differing if _plans(indexed[name]) != _plans(current[name])]:
+    if altered := [
+        name for name in differing if _recorded_result_fields(indexed[name]) != _recorded_result_fields(current[name])
+    ]:
+        return IndexDifference(f"the index and the bundle disagree about the runs of {format_list(altered)}")
+    if replanned := [name for name in differing if _plan_digests(indexed[name]) != _plan_digests(current[name])]:
         return IndexDifference(
-            f"the plan digests of {listed(replanned)} differ; if another version wrote the index, run `history rebuild`"
+            f"the plan digests of {format_list(replanned)} differ; if another version wrote the index, run `history rebuild`"
         )
-    changes = "; ".join(_change(indexed[name], current[name]) for name in differing)
-    changes = changes or f"the invocation is stored as {stored[0].verdict} and now evaluates as {again[0].verdict}"
+    changes = "; ".join(_describe_verdict_change(indexed[name], current[name]) for name in differing)
+    changes = changes or f"the invocation is stored as {stored[0].verdict} and now evaluates as {evaluated[0].verdict}"
     scenarios = tuple(indexed.values())
-    if _is_consistent(stored[0], scenarios) and (original is None or _matches(stored[0], scenarios, original)):
+    if _is_consistent(stored[0], scenarios) and (original is None or _matches_original_verdict(stored[0], scenarios, original)):
         return IndexDifference(changes, damage=False)
     return IndexDifference(f"the index was altered after the result was stored: {changes}")
 
 
-def _change(indexed: PastScenario, current: PastScenario) -> str:
+def _describe_verdict_change(indexed: PastScenario, current: PastScenario) -> str:
     if indexed.verdict == current.verdict:
         return f"{indexed.scenario} keeps the verdict {current.verdict}, but the details of its runs differ"
     return f"{indexed.scenario} is stored as {indexed.verdict} and now evaluates as {current.verdict}"
 
 
-def _facts(result: PastScenario) -> PastScenario:
+def _comparable_facts(result: PastScenario) -> PastScenario:
     """Return a result without its sentences, and without the invalidation marks that users added later."""
     runs = tuple(structs.replace(run, invalidated="", objectives=_without_sentences(run.objectives)) for run in result.runs)
     return structs.replace(result, sentence="", runs=runs)
@@ -69,23 +75,23 @@ def _without_sentences(objectives: tuple[PastObjective, ...]) -> tuple[PastObjec
     return tuple(structs.replace(one, sentence="") for one in objectives)
 
 
-def _as_far_as_known(again: PastScenario, indexed: PastScenario | None) -> PastScenario:
+def _without_unindexed_fields(evaluated: PastScenario, indexed: PastScenario | None) -> PastScenario:
     """Clear the fields of a new evaluation that the older version which wrote the index did not store."""
     if indexed is None:
-        return again
+        return evaluated
     with_offset = {run.run for run in indexed.runs if run.moment is not None}
-    runs = (run if run.run in with_offset else structs.replace(run, moment=None, spread=None) for run in again.runs)
-    context = again.context if indexed.context != RunContext() else indexed.context
+    runs = (run if run.run in with_offset else structs.replace(run, moment=None, spread=None) for run in evaluated.runs)
+    context = evaluated.context if indexed.context != RunContext() else indexed.context
     context = context if indexed.context.shard else structs.replace(context, shard="")
-    return structs.replace(again, was=again.was if indexed.was else "", runs=tuple(runs), context=context)
+    return structs.replace(evaluated, was=evaluated.was if indexed.was else "", runs=tuple(runs), context=context)
 
 
-def _recorded_of_invocation(invocation: PastInvocation) -> PastInvocation:
+def _recorded_invocation_fields(invocation: PastInvocation) -> PastInvocation:
     """Return an invocation with its evaluated fields reset, leaving those that are copied from the evidence."""
     return structs.replace(invocation, verdict="pass", environment="clean", sentence="")
 
 
-def _recorded(result: PastScenario) -> PastScenario:
+def _recorded_result_fields(result: PastScenario) -> PastScenario:
     """Return a result with only the fields that are copied from the evidence, and so cannot change with the version."""
     runs = tuple(
         structs.replace(run, verdict="pass", outcome="completed", environment="clean", plan_digest="", faults=(), objectives=())
@@ -95,7 +101,7 @@ def _recorded(result: PastScenario) -> PastScenario:
     return structs.replace(result, verdict="pass", environment="clean", flaky=False, objectives={}, runs=runs, context=context)
 
 
-def _plans(result: PastScenario) -> tuple[str, ...]:
+def _plan_digests(result: PastScenario) -> tuple[str, ...]:
     """Return a result's settings digest and the plan digest of each of its runs."""
     return (result.context.settings, *(run.plan_digest for run in result.runs))
 
@@ -122,7 +128,9 @@ def _run_is_consistent(run: PastRun) -> bool:
     return not reversed_interval and not (run.verdict == "pass" and missed)
 
 
-def _matches(invocation: PastInvocation, scenarios: tuple[PastScenario, ...], original: InvocationVerdict) -> bool:
+def _matches_original_verdict(
+    invocation: PastInvocation, scenarios: tuple[PastScenario, ...], original: InvocationVerdict
+) -> bool:
     """Return whether the indexed verdicts and objectives equal those in the stored ``verdict.json``."""
     runs = {run.run: (run.verdict, _without_sentences(past_objectives(run))) for run in original.runs}
     return (

@@ -13,40 +13,40 @@ from typing import Any
 from msgspec import structs
 from sqlalchemy.engine import Connection
 
-from meshkit_chaos.history.asking import asked, whole
-from meshkit_chaos.history.model import Ask, PastRun, PastScenario
-from meshkit_chaos.history.reading import IndexReader, Underway
-from meshkit_chaos.history.rows import Row, scenario_of
+from meshkit_chaos.history.data_model import PastRun, PastScenario, ResultQuery
+from meshkit_chaos.history.index_reader import IndexReader, OpenTransaction
+from meshkit_chaos.history.result_queries import load_full_results, select_result_rows
+from meshkit_chaos.history.row_mapping import Row, result_from_row
 
 
 class LazyReader(IndexReader):
     """A history reader inside the caller's transaction, which loads the runs of results on first access."""
 
     def __init__(self, connection: Connection) -> None:
-        super().__init__(Underway(connection))
+        super().__init__(OpenTransaction(connection))
         self._connection = connection
         self._results: dict[int, PastScenario] = {}
         self._runs: dict[int, tuple[PastRun, ...]] = {}
         self._unread: dict[int, Row] = {}
 
-    def results(self, ask: Ask) -> tuple[PastScenario, ...]:
-        return tuple(map(self._result, asked(self._connection, ask)))
+    def results(self, query: ResultQuery) -> tuple[PastScenario, ...]:
+        return tuple(map(self._lazy_result, select_result_rows(self._connection, query)))
 
-    def _result(self, row: Row) -> PastScenario:
+    def _lazy_result(self, row: Row) -> PastScenario:
         """Return the cached result for a row, with runs that load on first access."""
         result = row["result"]
         if result not in self._results:
             self._unread[result] = row
-            self._results[result] = structs.replace(scenario_of(row, ()), runs=_LazyRuns(partial(self._runs_of, result)))
+            self._results[result] = structs.replace(result_from_row(row, ()), runs=_LazyRuns(partial(self._load_runs, result)))
         return self._results[result]
 
-    def _runs_of(self, result: int) -> tuple[PastRun, ...]:
+    def _load_runs(self, result_id: int) -> tuple[PastRun, ...]:
         """Return the runs of a result, loading those of all pending results in one batch."""
-        if result in self._unread:
-            read = whole(self._connection, list(self._unread.values()))
+        if result_id in self._unread:
+            read = load_full_results(self._connection, list(self._unread.values()))
             self._runs.update(zip(self._unread, (one.runs for one in read), strict=True))
             self._unread.clear()
-        return self._runs[result]
+        return self._runs[result_id]
 
 
 class _LazyRuns(Sequence[PastRun]):

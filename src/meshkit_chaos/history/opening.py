@@ -10,14 +10,14 @@ from typing import TYPE_CHECKING, Final
 from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.errors import UsageError
 from meshkit_chaos.history.current_project import this_project
-from meshkit_chaos.history.projects import NO_PROJECT, Project, current
+from meshkit_chaos.history.project_identity import NO_PROJECT, Project, active_entries
 from meshkit_chaos.logs import logger
 from meshkit_chaos.slo import Duration
 
 if TYPE_CHECKING:
-    from meshkit_chaos.history.index import History
-    from meshkit_chaos.history.outage import Retry
-    from meshkit_chaos.history.plain_reading import PlainHistory
+    from meshkit_chaos.history.outage_retry import Retry
+    from meshkit_chaos.history.repository import History
+    from meshkit_chaos.history.sqlite_reader import ReadOnlyHistory
 
 PLACE: Final = "chaos-history"
 HISTORY_VARIABLE: Final = "MESHKIT_CHAOS_HISTORY"
@@ -31,43 +31,51 @@ def open_history(
     rebuilding: bool = False,
     project: Project | None = None,
 ) -> History:
-    """Open a project's history, by default this project's; with ``make``, begin one where there is none. Close it when done.
+    """Open a project's history, by default the current project's. The caller must close it.
 
-    Raises HistoryProblem (exit 2) where there is none or it cannot be used, UsageError (exit 4) for what is no location.
+    With ``make``, a missing history is created. Raises HistoryProblem (exit code 2) if the history is missing or unusable, and
+    UsageError (exit code 4) if the location is invalid.
     """
-    from meshkit_chaos.history.lost_index import refuse_lost_index  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.history.places import open_place  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.history.locations import open_history_at  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.history.lost_index import check_index_not_lost  # noqa: PLC0415  # start-up time
 
     if not rebuilding:
-        refuse_lost_index(Path(location))
-    return open_place(
-        location, SystemClock(), artifacts=artifacts, make=make, retry=_retry(), project=project or this_project()
+        check_index_not_lost(Path(location))
+    return open_history_at(
+        location, SystemClock(), artifacts=artifacts, create=make, retry=_retry(), project=project or this_project()
     )
 
 
 def open_project(location: str, *, artifacts: str | None, name: str) -> History:
-    """The history of the project with this name. If there is none, the name is only a title, and this project's is opened."""
-    from meshkit_chaos.history.project_areas import in_index  # noqa: PLC0415  # start-up time
+    """Open the history of the project with this name.
+
+    If no project has that name, it is treated as a display title, and the current project's history is opened.
+    """
+    from meshkit_chaos.history.project_registry import projects_in_index  # noqa: PLC0415  # start-up time
 
     with open_history(location, artifacts=artifacts, project=NO_PROJECT) as main, main.database.reading() as connection:
-        known = any(one.name.casefold() == name.casefold() for one in current(in_index(connection)))
+        known = any(one.name.casefold() == name.casefold() for one in active_entries(projects_in_index(connection)))
     return open_history(location, artifacts=artifacts, project=Project(name=name) if known and name else None)
 
 
-def read_history(location: str, *, artifacts: str | None) -> AbstractContextManager[History | PlainHistory]:
-    """The same for one short look that writes nothing: it starts sooner."""
-    from meshkit_chaos.history.lost_index import refuse_lost_index  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.history.places import read_place  # noqa: PLC0415  # start-up time
+def read_history(location: str, *, artifacts: str | None) -> AbstractContextManager[History | ReadOnlyHistory]:
+    """Open the current project's history for one short read-only use, which starts faster than ``open_history``."""
+    from meshkit_chaos.history.locations import open_history_for_reading  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.history.lost_index import check_index_not_lost  # noqa: PLC0415  # start-up time
 
-    refuse_lost_index(Path(location))
-    return read_place(location, SystemClock(), artifacts=artifacts, retry=_retry(), project=this_project())
+    check_index_not_lost(Path(location))
+    return open_history_for_reading(location, SystemClock(), artifacts=artifacts, retry=_retry(), project=this_project())
 
 
 def _retry() -> Retry:
-    from meshkit_chaos.history.outage import WAIT_VARIABLE, Retry  # noqa: PLC0415  # start-up time
+    """Return the retry policy for history outages, with the waiting time from its environment variable.
+
+    Raises UsageError if the variable is not a valid duration.
+    """
+    from meshkit_chaos.history.outage_retry import WAIT_VARIABLE, Retry  # noqa: PLC0415  # start-up time
 
     wait = os.environ.get(WAIT_VARIABLE)
     try:
-        return Retry(wait_s=Duration.parse(wait).seconds if wait else 0, say=logger.warning)
+        return Retry(wait_s=Duration.parse(wait).seconds if wait else 0, warn=logger.warning)
     except ValueError as error:
         raise UsageError(f"{WAIT_VARIABLE}: {error}") from error

@@ -3,8 +3,17 @@
 Live runs and the later evaluation of their records both use this package.
 """
 
-from meshkit_chaos.indicators.facts import Facts
-from meshkit_chaos.indicators.following import Follower, IndicatorPoint, Sampled
-from meshkit_chaos.indicators.inputs import SCRAPE, not_recorded, probes_of, source_of
+from meshkit_chaos.indicators.indicator_tracker import IndicatorPoint, IndicatorTracker, RoundStorage
+from meshkit_chaos.indicators.journal_facts import JournalFacts
+from meshkit_chaos.indicators.query_sources import SCRAPE, describe_unrecorded, primary_source, probes_by_name
 
-__all__ = ["SCRAPE", "Facts", "Follower", "IndicatorPoint", "Sampled", "not_recorded", "probes_of", "source_of"]
+__all__ = [
+    "SCRAPE",
+    "IndicatorPoint",
+    "IndicatorTracker",
+    "JournalFacts",
+    "RoundStorage",
+    "describe_unrecorded",
+    "primary_source",
+    "probes_by_name",
+]

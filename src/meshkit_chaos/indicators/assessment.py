@@ -8,18 +8,18 @@ from typing import Final
 
 from msgspec import Struct
 
-from meshkit_chaos.promql import EvaluationError, Evaluator, NoData, Sample, Selector, Storage, show
-from meshkit_chaos.promql.emptiness import ABSENCE_TESTS, blame_matcher, measurements, why_empty
-from meshkit_chaos.promql.evaluate import Corrections
-from meshkit_chaos.promql.inputs import valueless
-from meshkit_chaos.promql.selection import latest
-from meshkit_chaos.promql.subset import RANGE_FUNCTIONS
-from meshkit_chaos.promql.syntax import Aggregation, Binary, Call, Node, Query, operand, walk
-from meshkit_chaos.promql.value import NOTHING
+from meshkit_chaos.promql import EvaluationError, Evaluator, NoData, Sample, Selector, Storage, format_labels
+from meshkit_chaos.promql.empty_results import ABSENCE_TESTS, explain_empty, explain_failed_matcher, find_measured_parts
+from meshkit_chaos.promql.evaluator import Corrections
+from meshkit_chaos.promql.query_results import EMPTY_RESULT
+from meshkit_chaos.promql.required_metrics import presence_only_selectors
+from meshkit_chaos.promql.series_selection import latest_sample
+from meshkit_chaos.promql.supported_subset import RANGE_FUNCTIONS
+from meshkit_chaos.promql.syntax_tree import Aggregation, Binary, Call, Node, Query, series_argument, walk
 from meshkit_chaos.slo import Goodness, Indicator
 
-_MOST_SHOWN: Final = 3
-_NEED_SAMPLES: Final = RANGE_FUNCTIONS - ABSENCE_TESTS
+_MAX_SHOWN_SERIES: Final = 3
+_FUNCTIONS_NEEDING_SAMPLES: Final = RANGE_FUNCTIONS - ABSENCE_TESTS
 
 
 class Assessment(Struct, frozen=True):
@@ -37,87 +37,99 @@ class Assessor:
         self._indicator, self._evaluator = indicator, evaluator
         self._skip = indicator.missing == "skip"
         root = evaluator.query.root
-        self._measurements = tuple(measurements(root))
-        presence_only = valueless(evaluator.query)
+        self._measurements = tuple(find_measured_parts(root))
+        presence_only = presence_only_selectors(evaluator.query)
         self._numeric = [node for node in walk(root) if isinstance(node, Selector) and id(node) not in presence_only]
 
     def at(self, storage: Storage, at_ns: int, corrections: Corrections | None = None) -> Assessment:
         """Return whether the indicator is good, bad or unknown at a time. An evaluation error gives unknown."""
         try:
-            return (self._alert if self._indicator.alert else self._number)(storage, at_ns, corrections)
+            return (self._assess_alert if self._indicator.alert else self._assess_threshold)(storage, at_ns, corrections)
         except EvaluationError as error:
             return Assessment("unknown", reason=f"the query cannot be evaluated: {error}")
 
-    def _number(self, storage: Storage, at_ns: int, corrections: Corrections | None) -> Assessment:
+    def _assess_threshold(self, storage: Storage, at_ns: int, corrections: Corrections | None) -> Assessment:
         """Compare the query's value with the threshold. The state is unknown, with the cause, if there is no value."""
         value = self._evaluator.number(storage, at_ns, skip_nan=self._skip, corrections=corrections)
         if not isinstance(value, NoData):
             return Assessment(self._indicator.band.assess(value), value)
         # scalar() turns an empty result into NaN.
-        causes = self._gaps(storage, at_ns, corrections) if value == NOTHING or "NaN" in value.reason else []
+        causes = (
+            self._explain_missing_data(storage, at_ns, corrections) if value == EMPTY_RESULT or "NaN" in value.reason else []
+        )
         return Assessment("unknown", reason=f"{value.reason}: {causes[0]}" if causes else value.reason)
 
-    def _alert(self, storage: Storage, at_ns: int, corrections: Corrections | None) -> Assessment:
+    def _assess_alert(self, storage: Storage, at_ns: int, corrections: Corrections | None) -> Assessment:
         """Assess an alert: bad if it fires, unknown if missing data or NaN could keep it from firing, and otherwise good."""
         evaluator = self._evaluator
         if firing := evaluator.part(evaluator.query.root, storage, at_ns, corrections):
-            return Assessment("bad", float(len(firing)), _firing(firing) + self._unmatched(storage, at_ns))
-        gaps = self._gaps(storage, at_ns, corrections)
-        if gaps and not (self._skip and self._reads_anything(storage, at_ns, corrections)):
+            return Assessment(
+                "bad", float(len(firing)), _describe_firing_alert(firing) + self._describe_unmatched_selector(storage, at_ns)
+            )
+        gaps = self._explain_missing_data(storage, at_ns, corrections)
+        if gaps and not (self._skip and self._has_partial_data(storage, at_ns, corrections)):
             return Assessment("unknown", reason=f"the alert cannot fire: {gaps[0]}")
-        if not self._skip and (nan := self._exported_nan(storage, at_ns)):
+        if not self._skip and (nan := self._describe_nan_input(storage, at_ns)):
             return Assessment("unknown", reason=nan)
         return Assessment("good", 0.0)
 
-    def _gaps(self, storage: Storage, at_ns: int, corrections: Corrections | None) -> list[str]:
+    def _explain_missing_data(self, storage: Storage, at_ns: int, corrections: Corrections | None) -> list[str]:
         """Return a reason for each part of the query that is empty because data is missing."""
-        causes = (why_empty(self._evaluator, part, storage, at_ns, corrections) for part in self._measurements)
+        causes = (explain_empty(self._evaluator, part, storage, at_ns, corrections) for part in self._measurements)
         return list(filter(None, causes))
 
-    def _reads_anything(self, storage: Storage, at_ns: int, corrections: Corrections | None) -> bool:
+    def _has_partial_data(self, storage: Storage, at_ns: int, corrections: Corrections | None) -> bool:
         """Return whether the only gaps are series that do not exist, while some other series of the query does."""
         evaluator = self._evaluator
         absent = {
             selector
             for selector, selection in evaluator.selections.items()
-            if not any(latest(one, at_ns, evaluator.settings) for _, one in selection.of(storage))
+            if not any(latest_sample(one, at_ns, evaluator.settings) for _, one in selection.matching_series(storage))
         }
-        calls = (node for node in walk(evaluator.query.root) if isinstance(node, Call) and node.function in _NEED_SAMPLES)
-        present = (call for call in calls if isinstance(operand(call), Selector) and operand(call) not in absent)
+        calls = (
+            node
+            for node in walk(evaluator.query.root)
+            if isinstance(node, Call) and node.function in _FUNCTIONS_NEEDING_SAMPLES
+        )
+        present = (
+            call for call in calls if isinstance(series_argument(call), Selector) and series_argument(call) not in absent
+        )
         enough = all(evaluator.part(call, storage, at_ns, corrections) for call in present)
         return enough and 0 < len(absent) < len(evaluator.selections)
 
-    def _exported_nan(self, storage: Storage, at_ns: int) -> str:
+    def _describe_nan_input(self, storage: Storage, at_ns: int) -> str:
         """Name a series whose current value is NaN; empty if there is none.
 
         A comparison drops a NaN sample, so the alert would not notice if that member were unhealthy.
         """
         for selector in self._numeric:
-            for labels, series in self._evaluator.selections[selector].of(storage):
-                newest = latest(series, at_ns - selector.offset_ns, self._evaluator.settings)
+            for labels, series in self._evaluator.selections[selector].matching_series(storage):
+                newest = latest_sample(series, at_ns - selector.offset_ns, self._evaluator.settings)
                 if newest is not None and math.isnan(newest[1]):
-                    return f"{show(labels)} is NaN"
+                    return f"{format_labels(labels)} is NaN"
         return ""
 
-    def _unmatched(self, storage: Storage, at_ns: int) -> str:
+    def _describe_unmatched_selector(self, storage: Storage, at_ns: int) -> str:
         """Name a matcher that selects nothing: ``absent()`` fires for a wrong label just as it does for an outage."""
         evaluator = self._evaluator
         for selector, selection in evaluator.selections.items():
-            if not selection.of(storage):
-                present = [one.labels for one in storage.named(selector.metric) if latest(one, at_ns, evaluator.settings)]
-                if blamed := blame_matcher(selector, present, evaluator.view):
+            if not selection.matching_series(storage):
+                present = [
+                    one.labels for one in storage.named(selector.metric) if latest_sample(one, at_ns, evaluator.settings)
+                ]
+                if blamed := explain_failed_matcher(selector, present, evaluator.view):
                     return f"; {blamed}"
         return ""
 
 
-def _firing(samples: Sequence[Sample]) -> str:
+def _describe_firing_alert(samples: Sequence[Sample]) -> str:
     """Return a sentence that lists the first few series for which an alert fires."""
-    shown = [f"{show(labels)} = {value:g}" if labels else f"the value {value:g}" for labels, value in sorted(samples)]
-    more = f" and {len(shown) - _MOST_SHOWN} more" if len(shown) > _MOST_SHOWN else ""
-    return f"the alert fires for {', '.join(shown[:_MOST_SHOWN])}{more}"
+    shown = [f"{format_labels(labels)} = {value:g}" if labels else f"the value {value:g}" for labels, value in sorted(samples)]
+    more = f" and {len(shown) - _MAX_SHOWN_SERIES} more" if len(shown) > _MAX_SHOWN_SERIES else ""
+    return f"the alert fires for {', '.join(shown[:_MAX_SHOWN_SERIES])}{more}"
 
 
-def fires_despite_silence(query: Query) -> bool:
+def fires_despite_failed_scrapes(query: Query) -> bool:
     """Return whether a firing alert can be trusted even though a member could not be scraped.
 
     That holds if the alert is about scrapes (``up``), or if it evaluates each instance separately.

@@ -37,54 +37,59 @@ class DuplicateTargets:
         if not self._concurrent:
             return ""
         selected = {
-            selector: [one.labels for _, one in selection.of(storage) if one.times and one.times[0] <= at_ns]
+            selector: [one.labels for _, one in selection.matching_series(storage) if one.times and one.times[0] <= at_ns]
             for selector, selection in self._evaluator.selections.items()
         }
         state = (len(self._concurrent), sum(map(len, selected.values())))
         if state != self._checked:
-            self._checked, self._reason = state, next(self._conflicts(selected), "")
+            self._checked, self._reason = state, next(self._find_conflicts(selected), "")
         return self._reason
 
     def _find_concurrent(self, ups: Sequence[SeriesLike], at_ns: int) -> None:
         """Record the pairs of targets with one member's name that are being scraped concurrently."""
         if len(ups) != self._targets:
             by_member: dict[str, list[int]] = {}
-            for place, up in enumerate(ups):
-                by_member.setdefault(label(up.labels, "member"), []).append(place)
+            for position, up in enumerate(ups):
+                by_member.setdefault(label(up.labels, "member"), []).append(position)
             pairs = (pair for places in by_member.values() for pair in combinations(places, 2))
             self._candidates += [pair for pair in pairs if pair[1] >= self._targets]
             self._targets = len(ups)
-        for one, other in [pair for pair in self._candidates if _overlap(ups[pair[0]], ups[pair[1]], at_ns)]:
-            self._candidates.remove((one, other))
-            first, second = sorted((ups[one].labels, ups[other].labels))
-            self._concurrent.append((_target(first), _target(second)))
+        for index, other_index in [pair for pair in self._candidates if _are_concurrent(ups[pair[0]], ups[pair[1]], at_ns)]:
+            self._candidates.remove((index, other_index))
+            first, second = sorted((ups[index].labels, ups[other_index].labels))
+            self._concurrent.append((_target_labels(first), _target_labels(second)))
 
-    def _conflicts(self, selected: dict[Selector, list[Labels]]) -> Iterator[str]:
+    def _find_conflicts(self, selected: dict[Selector, list[Labels]]) -> Iterator[str]:
         """Yield a message for each pair of concurrent targets that a selector can read from both."""
-        for one, other in self._concurrent:
+        for first, second in self._concurrent:
             for selector, series in selected.items():
-                members = _members(series, one) & _members(series, other)
-                if not members and _are_twins(one, other) and self._allows(selector, one) and self._allows(selector, other):
+                members = _members_supplied_by(series, first) & _members_supplied_by(series, second)
+                if (
+                    not members
+                    and _are_same_kind(first, second)
+                    and self._selector_allows(selector, first)
+                    and self._selector_allows(selector, second)
+                ):
                     # Only one of them has the metric so far, and that may be the wrong one.
-                    members = _members(series, {"member": one["member"]})
+                    members = _members_supplied_by(series, {"member": first["member"]})
                 if members:
-                    yield _explained(min(members), one, other)
+                    yield _describe_duplicates(min(members), first, second)
 
-    def _allows(self, selector: Selector, target: _Target) -> bool:
+    def _selector_allows(self, selector: Selector, target: _Target) -> bool:
         """Return whether a target passes the selector's matchers on the labels that the target has."""
         labels = tuple(sorted(target.items()))
         return all(self._evaluator.view.accepts(one, labels) for one in selector.matchers if one.name in target)
 
 
-def _target(up: Labels) -> _Target:
+def _target_labels(up: Labels) -> _Target:
     """Return the labels of an ``up`` series without the metric name."""
     return {name: value for name, value in up if name != "__name__"}
 
 
-def _overlap(one: SeriesLike, other: SeriesLike, at_ns: int) -> bool:
+def _are_concurrent(first: SeriesLike, second: SeriesLike, at_ns: int) -> bool:
     """Return whether the last two scrapes in each ``up`` series succeeded, and the two pairs overlap in time."""
     spans = []
-    for up in (one, other):
+    for up in (first, second):
         end = bisect_right(up.times, at_ns)
         if end < 2 or up.values[end - 2] != 1.0 or up.values[end - 1] != 1.0:
             return False
@@ -92,29 +97,29 @@ def _overlap(one: SeriesLike, other: SeriesLike, at_ns: int) -> bool:
     return spans[0][0] <= spans[1][1] and spans[1][0] <= spans[0][1]
 
 
-def _members(series: Sequence[Labels], target: _Target) -> set[str]:
+def _members_supplied_by(series: Sequence[Labels], target: _Target) -> set[str]:
     """Return the members for which a target supplies any of the series."""
     return {label(labels, "member") for labels in series if target.items() <= set(labels)} - {""}
 
 
-def _differing(one: _Target, other: _Target) -> list[str]:
+def _differing_labels(first: _Target, second: _Target) -> list[str]:
     """Return the labels that distinguish two targets, the most useful for a matcher first."""
-    names = (name for name in {*one, *other} if one.get(name) != other.get(name))
+    names = (name for name in {*first, *second} if first.get(name) != second.get(name))
     return sorted(names, key=lambda name: (name in _PORT_LABELS, name not in {"namespace", "cluster", "job"}, name))
 
 
-def _are_twins(one: _Target, other: _Target) -> bool:
+def _are_same_kind(first: _Target, second: _Target) -> bool:
     """Return whether two targets are the same kind of target, rather than two exporters of one member."""
-    if "member" not in one or one.get("job") != other.get("job"):
+    if "member" not in first or first.get("job") != second.get("job"):
         return False
-    hosts = {target.get("instance", "").rsplit(":", 1)[0] for target in (one, other)}
-    return len(hosts) > 1 or not _PORT_LABELS.issuperset(_differing(one, other))
+    hosts = {target.get("instance", "").rsplit(":", 1)[0] for target in (first, second)}
+    return len(hosts) > 1 or not _PORT_LABELS.issuperset(_differing_labels(first, second))
 
 
-def _explained(member: str, one: _Target, other: _Target) -> str:
+def _describe_duplicates(member: str, target_a: _Target, target_b: _Target) -> str:
     """Return a message that shows two targets with one member's name, and how to select one."""
-    differing = _differing(one, other)
-    first, second = (", ".join(f'{name}="{target.get(name, "")}"' for name in differing) for target in (one, other))
+    differing = _differing_labels(target_a, target_b)
+    first, second = (", ".join(f'{name}="{target.get(name, "")}"' for name in differing) for target in (target_a, target_b))
     return (
         f"several scrape targets are named {member}: {{{first}}} and {{{second}}}; choose one in the environment file, next "
         f"to `url`: select: '{differing[0]}=\"…\"'"

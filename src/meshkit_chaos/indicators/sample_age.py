@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from typing import Final
 
-from meshkit_chaos.indicators.facts import Facts
+from meshkit_chaos.indicators.journal_facts import JournalFacts
 from meshkit_chaos.journal.samples import Round
-from meshkit_chaos.promql import Evaluator, Labels, Storage, show
-from meshkit_chaos.promql.sample_age import own_timestamps
-from meshkit_chaos.promql.syntax import Call, walk
+from meshkit_chaos.promql import Evaluator, Labels, Storage, format_labels
+from meshkit_chaos.promql.sample_timestamps import exporter_timestamps
+from meshkit_chaos.promql.syntax_tree import Call, walk
 from meshkit_chaos.slo import Duration
 
 _MS: Final = 10**6
@@ -26,27 +26,31 @@ class SampleAge:
         self._selectors = set(evaluator.query.selectors).difference(call.args[0] for call in calls)
         self._read: dict[Labels, bool] = {}
 
-    def oldest(self, storage: Storage, a_round: Round, facts: Facts) -> tuple[int, str]:
+    def find_oldest(self, storage: Storage, a_round: Round, facts: JournalFacts) -> tuple[int, str]:
         """Return when the query's oldest sample was taken, and why that is too long ago (empty if it is not).
 
         A sample from before the run, or from before the latest injection or revert, is no evidence of the present state.
         """
         settings = self._evaluator.settings
-        stamped = ((taken, labels) for labels, taken in own_timestamps(storage, a_round.tick, settings) if self._reads(labels))
-        taken, labels = min(stamped, default=(a_round.start, ()))
-        age = a_round.start - taken
+        stamped = (
+            (sampled_at, labels)
+            for labels, sampled_at in exporter_timestamps(storage, a_round.tick, settings)
+            if self._is_read_by_query(labels)
+        )
+        sampled_at, labels = min(stamped, default=(a_round.start, ()))
+        age = a_round.start - sampled_at
         if age <= _ALWAYS_USABLE_NS:
-            return min(taken + _MS, a_round.start), ""  # a target truncates its time to milliseconds
+            return min(sampled_at + _MS, a_round.start), ""  # a target truncates its time to milliseconds
         changes = (at for window in facts.windows for at in (window.intended, window.revert_intended) if at is not None)
-        if age <= settings.lookback_ns and taken >= max([self._began, *(at for at in changes if at <= a_round.start)]):
-            return taken, ""
+        if age <= settings.lookback_ns and sampled_at >= max([self._began, *(at for at in changes if at <= a_round.start)]):
+            return sampled_at, ""
         old = Duration(age // 10**9 * 10**9)
         return (
             a_round.start,
-            f"{show(labels)} is {old} old according to its own timestamp: remove the timestamp, or check the clocks",
+            f"{format_labels(labels)} is {old} old according to its own timestamp: remove the timestamp, or check the clocks",
         )
 
-    def _reads(self, labels: Labels) -> bool:
+    def _is_read_by_query(self, labels: Labels) -> bool:
         """Return whether the query selects the series with these labels, other than inside ``timestamp()``."""
         if labels not in self._read:
             self._read[labels] = any(self._evaluator.view.selects(one, labels) for one in self._selectors)

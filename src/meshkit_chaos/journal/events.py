@@ -11,8 +11,8 @@ from typing import Any, Final, Literal
 from msgspec import Struct
 
 from meshkit_chaos.faults import LeverCall, MemberState
-from meshkit_chaos.journal.binaries import BinaryFacts
-from meshkit_chaos.plan.model import Plan
+from meshkit_chaos.journal.binary_facts import BinaryFacts
+from meshkit_chaos.plan.plan_graph import Plan
 from meshkit_chaos.slo import Goodness, PhaseName
 
 Outcome = Literal["completed", "aborted"]
@@ -259,7 +259,7 @@ class AbortDecided(Event, frozen=True, kw_only=True, tag="abort.decided"):
     reason: str
 
 
-DEPLOYED: Final = "somebody deployed it anew"
+REDEPLOYED: Final = "somebody deployed it anew"
 """The prefix of the ``detail`` of a ``member.died`` event if the member was redeployed from outside the run."""
 
 

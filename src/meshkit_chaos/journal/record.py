@@ -19,7 +19,7 @@ T = TypeVar("T")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Clouded:
+class ExcusedPeriod:
     """A period in which bad samples are not attributed to the system under test, with the reason."""
 
     start: int
@@ -39,29 +39,29 @@ class Record:
     samples: Samples = field(default_factory=Samples)
     damage: tuple[str, ...] = ()
     digest: str = ""
-    clouded: tuple[Clouded, ...] = ()
-    _known: dict[str, object] = field(default_factory=dict, init=False, repr=False, compare=False)
+    excused: tuple[ExcusedPeriod, ...] = ()
+    _cache: dict[str, object] = field(default_factory=dict, init=False, repr=False, compare=False)
 
-    def once(self, what: str, work: Callable[[], T]) -> T:
+    def cached(self, key: str, compute: Callable[[], T]) -> T:
         """Return the value cached under ``key``, computing it on first use. It must depend only on the record and the key."""
-        if what not in self._known:
-            self._known[what] = work()
-        return cast("T", self._known[what])
+        if key not in self._cache:
+            self._cache[key] = compute()
+        return cast("T", self._cache[key])
 
-    def of(self, wanted: type[E]) -> Iterator[tuple[ev.Entry, E]]:
+    def of(self, event_type: type[E]) -> Iterator[tuple[ev.Entry, E]]:
         """Yield (entry, event) for every journal entry whose event has the given type."""
         for entry in self.entries:
-            if isinstance(entry.event, wanted):
+            if isinstance(entry.event, event_type):
                 yield entry, entry.event
 
-    def first(self, wanted: type[E]) -> tuple[ev.Entry, E] | None:
+    def first(self, event_type: type[E]) -> tuple[ev.Entry, E] | None:
         """Return the first (entry, event) with the given event type, or None."""
-        return next(self.of(wanted), None)
+        return next(self.of(event_type), None)
 
-    def last(self, wanted: type[E]) -> tuple[ev.Entry, E] | None:
+    def last(self, event_type: type[E]) -> tuple[ev.Entry, E] | None:
         """Return the last (entry, event) with the given event type, or None."""
         found = None
-        for pair in self.of(wanted):
+        for pair in self.of(event_type):
             found = pair
         return found
 
@@ -93,9 +93,9 @@ def phase_spans(record: Record) -> tuple[PhaseSpan, ...]:
     Only the last baseline counts as one. Earlier baselines were not steady, and count as waiting for prerequisites.
     """
     entered: list[tuple[ev.Entry, PhaseName]] = [(entry, event.phase) for entry, event in record.of(ev.PhaseEntered)]
-    begun = [place for place, (_, phase) in enumerate(entered) if phase == "baseline"]
-    for place in begun[:-1]:
-        entered[place] = (entered[place][0], "prerequisites")
+    baselines = [index for index, (_, phase) in enumerate(entered) if phase == "baseline"]
+    for index in baselines[:-1]:
+        entered[index] = (entered[index][0], "prerequisites")
     if not entered:  # the record ends before its first phase
         return ()
     ends = [entry.t for entry, _ in entered[1:]] + [record.entries[-1].t if record.entries else 0]
@@ -144,25 +144,25 @@ class FaultWindow(Struct, frozen=True, kw_only=True):
 
 def fault_windows(record: Record) -> tuple[FaultWindow, ...]:
     """Return the timeline of every injection that was intended, in order of intent. The result is cached."""
-    return record.once("fault windows", lambda: _fault_windows(record))
+    return record.cached("fault windows", lambda: _build_fault_windows(record))
 
 
-def _fault_windows(record: Record) -> tuple[FaultWindow, ...]:
+def _build_fault_windows(record: Record) -> tuple[FaultWindow, ...]:
     windows: dict[str, FaultWindow] = {}
     for entry in record.entries:
-        note_fault(windows, entry)
+        update_fault_windows(windows, entry)
     return tuple(windows.values())
 
 
-def note_fault(windows: dict[str, FaultWindow], entry: ev.Entry) -> bool:
+def update_fault_windows(windows: dict[str, FaultWindow], entry: ev.Entry) -> bool:
     """Apply a journal entry to the fault windows in place, and return whether the entry concerned a fault."""
     match entry.event:
         case ev.FaultIntended() as intent:
-            windows[intent.node] = _opened(intent, entry.t)
+            windows[intent.node] = _open_window(intent, entry.t)
         case (ev.FaultInjected() | ev.FaultFailed() | ev.RevertIntended() | ev.RevertDone() | ev.RevertFailed()) as event if (
             event.node in windows
         ):
-            windows[event.node] = _moved(windows[event.node], event, entry.t)
+            windows[event.node] = _apply_event(windows[event.node], event, entry.t)
         case _:
             return False
     node = entry.event.node
@@ -170,7 +170,7 @@ def note_fault(windows: dict[str, FaultWindow], entry: ev.Entry) -> bool:
     return True
 
 
-def _opened(intent: ev.FaultIntended, t: int) -> FaultWindow:
+def _open_window(intent: ev.FaultIntended, t: int) -> FaultWindow:
     """Create the fault window for an intent that was recorded at time ``t``."""
     return FaultWindow(
         node=intent.node,
@@ -186,29 +186,29 @@ def _opened(intent: ev.FaultIntended, t: int) -> FaultWindow:
 _WindowEvent = ev.FaultInjected | ev.FaultFailed | ev.RevertIntended | ev.RevertDone | ev.RevertFailed
 
 
-def _moved(window: FaultWindow, event: _WindowEvent, t: int) -> FaultWindow:
+def _apply_event(window: FaultWindow, event: _WindowEvent, t: int) -> FaultWindow:
     """Return a fault window updated with a later event.
 
     Of several reverts, the first intent and the last success count.
     """
     match event:
         case ev.FaultInjected():
-            return replace(window, injected=t, acted=_by(event.running, t), starting=event.starting)
+            return replace(window, injected=t, acted=_action_end(event.running, t), starting=event.starting)
         case ev.FaultFailed():
             return replace(window, failed=event.reason)
         case ev.RevertIntended():
             return window if window.revert_intended is not None else replace(window, revert_intended=t)
         case ev.RevertDone():
-            return replace(window, reverted=t, undone=_by(event.running, t), starting=window.starting or event.starting)
+            return replace(window, reverted=t, undone=_action_end(event.running, t), starting=window.starting or event.starting)
         case ev.RevertFailed():
             return replace(window, revert_failed=event.reason)
 
 
-def _by(running: int | None, acknowledged: int) -> int:
+def _action_end(running: int | None, acknowledged: int) -> int:
     """Return when an action took effect: when its member was running, if known, and at the latest when acknowledged."""
     return acknowledged if running is None else min(running, acknowledged)
 
 
-def outstanding(record: Record) -> tuple[FaultWindow, ...]:
+def outstanding_faults(record: Record) -> tuple[FaultWindow, ...]:
     """Return the injections that may still be active, newest first, which is the order in which to revert them."""
     return tuple(reversed([window for window in fault_windows(record) if window.outstanding]))

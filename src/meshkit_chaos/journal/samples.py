@@ -55,4 +55,4 @@ class Samples:
         """Return the series of a metric, or all series if ``name`` is empty."""
         if name:
             return self.series.get(name, ())
-        return tuple(series for several in self.series.values() for series in several)
+        return tuple(series for group in self.series.values() for series in group)

@@ -19,20 +19,20 @@ from typing import Final
 import msgspec
 
 from meshkit_chaos.clock import Clock
+from meshkit_chaos.durable_files import make_folders, sync_folder
 from meshkit_chaos.errors import JournalDamaged, JournalUnwritable
 from meshkit_chaos.journal import events as ev
-from meshkit_chaos.journal.durable import make_folders, sync_folder
-from meshkit_chaos.slo.codec import convert, encode
+from meshkit_chaos.json_codec import convert, encode
 
 JOURNAL: Final = "journal.jsonl"
 SAMPLES: Final = "samples"
-CUT: Final = "journal.cut"
+DAMAGED_TAIL: Final = "journal.cut"
 _RESERVE: Final = ".journal.reserve"
 _RESERVE_BYTES: Final = 128 * 1024
-_LONGEST_LINE: Final = 8 * 1024 * 1024
+_MAX_LINE_BYTES: Final = 8 * 1024 * 1024
 
 Reader = Callable[[ev.Entry], None]
-Hide = Callable[[ev.AnyEvent], ev.AnyEvent]
+EventRedactor = Callable[[ev.AnyEvent], ev.AnyEvent]
 """A function that returns an event with its secrets removed."""
 
 
@@ -49,7 +49,7 @@ class Journal:
         self._seq = seq
         self._offset = offset
         self._readers: list[Reader] = []
-        self._hide: Hide | None = None
+        self._redact: EventRedactor | None = None
         self.opening: tuple[ev.Entry, ...] = ()
 
     @classmethod
@@ -60,17 +60,17 @@ class Journal:
             (folder / SAMPLES).mkdir()
             descriptor = os.open(folder / JOURNAL, os.O_RDWR | os.O_CREAT | os.O_EXCL | os.O_APPEND, 0o600)
         except OSError as error:
-            raise _unwritable(folder, error) from error
+            raise _unwritable_error(folder, error) from error
         try:
             fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
-            _reserve(folder)
+            _reserve_space(folder)
             sync_folder(folder)
         except OSError as error:
             os.close(descriptor)
-            for begun in (JOURNAL, _RESERVE):  # an empty journal would look damaged
+            for name in (JOURNAL, _RESERVE):  # an empty journal would look damaged
                 with contextlib.suppress(OSError):
-                    (folder / begun).unlink(missing_ok=True)
-            raise _unwritable(folder, error) from error
+                    (folder / name).unlink(missing_ok=True)
+            raise _unwritable_error(folder, error) from error
         return cls(folder, descriptor, clock, seq=0, offset=0)
 
     @classmethod
@@ -82,21 +82,21 @@ class Journal:
         try:
             descriptor = os.open(folder / JOURNAL, os.O_RDWR | os.O_APPEND | os.O_NOFOLLOW)
         except OSError as error:
-            raise _unwritable(folder, error) from error
+            raise _unwritable_error(folder, error) from error
         try:
             fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
             data = (folder / JOURNAL).read_bytes()
-            entries, good = read_lines(data)[:2]
+            entries, good = parse_lines(data)[:2]
             cut = len(data) - good
             if b"\n" in data[good:]:  # this is real damage, not just an incomplete last line, so keep a copy
-                (folder / CUT).write_bytes(data[good:])
+                (folder / DAMAGED_TAIL).write_bytes(data[good:])
             os.ftruncate(descriptor, good)
         except BlockingIOError:
             os.close(descriptor)
             raise
         except OSError as error:
             os.close(descriptor)
-            raise _unwritable(folder, error) from error
+            raise _unwritable_error(folder, error) from error
         journal = cls(folder, descriptor, clock, seq=len(entries), offset=good)
         try:
             journal.append_from_reserve(ev.WriterChanged(writer=writer, pid=os.getpid(), cut=cut, reason=reason))
@@ -109,23 +109,23 @@ class Journal:
         """Pass every further entry to a reader, such as the console. Exceptions from the reader propagate."""
         self._readers.append(reader)
 
-    def hide(self, hide: Hide) -> None:
+    def set_redactor(self, redact: EventRedactor) -> None:
         """Pass every further event through ``redact`` before it is written or shown to readers."""
-        self._hide = hide
+        self._redact = redact
 
     def append(self, event: ev.AnyEvent, *, sync: bool = False) -> ev.Entry:
         """Append one event to the journal. With ``sync``, it is on disk when this returns.
 
         On failure, raises JournalUnwritable and leaves the file unchanged.
         """
-        event = event if self._hide is None else self._hide(event)
+        event = event if self._redact is None else self._redact(event)
         entry = ev.Entry(seq=self._seq, t=self._clock.monotonic_ns(), event=event)
         try:
-            self._write(encode(entry) + b"\n", sync=sync)
+            self._write_line(encode(entry) + b"\n", sync=sync)
         except OSError as error:
             with contextlib.suppress(OSError):  # a disk that became read-only cannot be truncated either
                 os.ftruncate(self._descriptor, self._offset)
-            raise _unwritable(self._folder, error) from error
+            raise _unwritable_error(self._folder, error) from error
         self._seq += 1
         if isinstance(event, ev.RunStarted):
             self.opening = (entry,)
@@ -153,7 +153,7 @@ class Journal:
         except OSError as error:
             with contextlib.suppress(OSError):
                 path.unlink(missing_ok=True)
-            raise _unwritable(self._folder, error) from error
+            raise _unwritable_error(self._folder, error) from error
         return name
 
     def release_reserve(self) -> None:
@@ -174,7 +174,7 @@ class Journal:
     def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None) -> None:
         self.close()
 
-    def _write(self, line: bytes, *, sync: bool) -> None:
+    def _write_line(self, line: bytes, *, sync: bool) -> None:
         """Write a whole line to the journal, and sync it if requested. Raises OSError, also if the file was deleted."""
         written = 0
         while written < len(line):
@@ -186,7 +186,7 @@ class Journal:
         self._offset += len(line)
 
 
-def _reserve(folder: Path) -> None:
+def _reserve_space(folder: Path) -> None:
     """Allocate a placeholder file, which is deleted to make space for the journal if the disk fills up."""
     descriptor = os.open(folder / _RESERVE, os.O_WRONLY | os.O_CREAT, 0o600)
     try:
@@ -195,7 +195,7 @@ def _reserve(folder: Path) -> None:
         os.close(descriptor)
 
 
-def _unwritable(folder: Path, error: OSError) -> JournalUnwritable:
+def _unwritable_error(folder: Path, error: OSError) -> JournalUnwritable:
     """Convert an OS error to a JournalUnwritable error with a plain cause and a hint."""
     causes = {
         errno.ENOSPC: "the disk is full",
@@ -214,7 +214,7 @@ def _unwritable(folder: Path, error: OSError) -> JournalUnwritable:
     )
 
 
-def read_lines(data: bytes, *, first: int = 0) -> tuple[list[ev.Entry], int, tuple[str, ...]]:
+def parse_lines(data: bytes, *, first: int = 0) -> tuple[list[ev.Entry], int, tuple[str, ...]]:
     """Parse journal lines whose ``seq`` starts at ``first``.
 
     Return the entries, the offset after the last valid line, and what is wrong with the rest. A crash can leave an incomplete
@@ -227,7 +227,7 @@ def read_lines(data: bytes, *, first: int = 0) -> tuple[list[ev.Entry], int, tup
         line = data[offset : end if end >= 0 else len(data)]
         if end < 0:
             return entries, offset, (f"the last line is incomplete ({len(line)} bytes)",)
-        entry = _read_line(line, expected=first + len(entries))
+        entry = _parse_line(line, expected=first + len(entries))
         if isinstance(entry, str):
             rest = data.count(b"\n", end + 1)
             ignored = "the line after it is" if rest == 1 else f"the {rest} lines after it are"
@@ -237,10 +237,10 @@ def read_lines(data: bytes, *, first: int = 0) -> tuple[list[ev.Entry], int, tup
     return entries, offset, ()
 
 
-def _read_line(line: bytes, *, expected: int) -> ev.Entry | str:
+def _parse_line(line: bytes, *, expected: int) -> ev.Entry | str:
     """Parse one journal line whose ``seq`` must be ``expected``. Return the entry, or a description of the problem."""
-    if len(line) > _LONGEST_LINE:
-        return f"is longer than {_LONGEST_LINE} bytes"
+    if len(line) > _MAX_LINE_BYTES:
+        return f"is longer than {_MAX_LINE_BYTES} bytes"
     try:
         raw = msgspec.json.decode(line)
     except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:
@@ -273,5 +273,5 @@ def read_journal(folder: Path) -> tuple[list[ev.Entry], tuple[str, ...], bytes]:
             f"{folder} contains no {JOURNAL}", hint="pass the directory of a run, such as OUT/runs/<scenario>/001"
         )
     data = path.read_bytes()
-    entries, _, damage = read_lines(data)
+    entries, _, damage = parse_lines(data)
     return entries, damage, data

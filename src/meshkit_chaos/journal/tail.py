@@ -7,7 +7,7 @@ from pathlib import Path
 
 from meshkit_chaos.journal import events as ev
 from meshkit_chaos.journal.record import Record
-from meshkit_chaos.journal.store import JOURNAL, read_lines
+from meshkit_chaos.journal.store import JOURNAL, parse_lines
 
 
 class JournalTail:
@@ -32,7 +32,7 @@ class JournalTail:
         """Return the entries that were appended since the last call."""
         with contextlib.suppress(OSError), self._path.open("rb") as file:
             file.seek(self._offset)
-            entries, read, _ = read_lines(file.read(), first=len(self._entries))
+            entries, read, _ = parse_lines(file.read(), first=len(self._entries))
             self._offset += read
             self._entries += entries
             return entries

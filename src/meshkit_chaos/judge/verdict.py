@@ -14,13 +14,13 @@ from msgspec import Struct
 VerdictName = Literal["pass", "fail", "inconclusive", "invalid", "not-run"]
 OutcomeName = Literal["completed", "aborted", "crashed", "not-run"]
 EnvironmentName = Literal["clean", "dirty", "unknown", "untouched"]
-Doing = Literal["mesh", "fault", "open"]
+FailureSource = Literal["mesh", "fault", "open"]
 FindingAbout = Literal["objective", "assumption", "outcome", "environment"]
 
 _RANK: Final[dict[VerdictName, int]] = {"pass": 0, "inconclusive": 1, "fail": 2, "invalid": 3, "not-run": 4}
 
 
-def worst(verdicts: Iterable[VerdictName]) -> VerdictName:
+def worst_verdict(verdicts: Iterable[VerdictName]) -> VerdictName:
     """Return the worst of the verdicts, or ``inconclusive`` if there are none."""
     return max(verdicts, key=_RANK.__getitem__, default="inconclusive")
 
@@ -127,7 +127,7 @@ class Blame(Struct, frozen=True, kw_only=True):
     """
 
     objective: str
-    doing: Doing
+    doing: FailureSource
     failures: int
     runs: int
     control_failures: int

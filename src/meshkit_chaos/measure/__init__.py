@@ -3,25 +3,25 @@
 Anything that was not observed counts as unknown, never as good.
 """
 
-from meshkit_chaos.measure.exposition import Parsed, Wanted, parse
-from meshkit_chaos.measure.fetch import scrape_client
-from meshkit_chaos.measure.probes import Prober, RunCheck
-from meshkit_chaos.measure.sampler import Sampler, probes_of, wanted_by
-from meshkit_chaos.measure.scrape import SCRAPE, Scraper
-from meshkit_chaos.measure.watch import IndicatorReading, Watch
+from meshkit_chaos.measure.exposition_parser import MetricFilter, ParsedPage, parse_page
+from meshkit_chaos.measure.guard_rail_state import GuardRailState, IndicatorReading
+from meshkit_chaos.measure.page_fetcher import create_scrape_client
+from meshkit_chaos.measure.prober import Prober, RunCheck
+from meshkit_chaos.measure.sampler import Sampler, build_metric_filter, unique_probes
+from meshkit_chaos.measure.scraper import SCRAPE, Scraper
 
 __all__ = [
     "SCRAPE",
+    "GuardRailState",
     "IndicatorReading",
-    "Parsed",
+    "MetricFilter",
+    "ParsedPage",
     "Prober",
     "RunCheck",
     "Sampler",
     "Scraper",
-    "Wanted",
-    "Watch",
-    "parse",
-    "probes_of",
-    "scrape_client",
-    "wanted_by",
+    "build_metric_filter",
+    "create_scrape_client",
+    "parse_page",
+    "unique_probes",
 ]

@@ -14,14 +14,14 @@ from urllib.parse import quote
 import msgspec
 from msgspec import Struct
 
-from meshkit_chaos.measure.exchange import Exchange
-from meshkit_chaos.measure.frames import REF_ID, UnusableAnswer, fetched
-from meshkit_chaos.measure.prometheus_api import PrometheusApi, boundaries_of
-from meshkit_chaos.measure.source import UNREADABLE, Fetched, Introduction, NoAnswer, SourceApi, SourceWindow
-from meshkit_chaos.scenario.metric_sources import ExternalMetrics, GrafanaDetails
+from meshkit_chaos.measure.grafana_frames import REF_ID, UnusableResponse, parse_frames
+from meshkit_chaos.measure.prometheus_api import PrometheusApi, detect_range_boundaries
+from meshkit_chaos.measure.server_session import ServerSession
+from meshkit_chaos.measure.source_api import DECODE_ERRORS, FetchResult, RequestFailure, ServerInfo, SourceApi, SourceWindow
+from meshkit_chaos.scenario.metric_sources import ExternalMetrics, GrafanaSettings
 
-_MS: Final = 10**6
-_MOST_POINTS: Final = 11_000
+_NS_PER_MS: Final = 10**6
+_MAX_DATA_POINTS: Final = 11_000
 
 
 class _Datasource(Struct):
@@ -32,76 +32,76 @@ class _Datasource(Struct):
     jsonData: dict[str, object] | None = None  # noqa: N815  # the API's own name
 
 
-def grafana_api(exchange: Exchange, external: ExternalMetrics) -> SourceApi:
+def create_grafana_api(session: ServerSession, external: ExternalMetrics) -> SourceApi:
     """Return the proxy or query client that the configuration selects. Raises ValueError if it names no Grafana."""
     if external.grafana is None:
         raise ValueError("the metrics source is not a Grafana")
     kind = GrafanaProxy if external.grafana.via == "proxy" else GrafanaQuery
-    return kind(exchange, external)
+    return kind(session, external)
 
 
-async def find_datasource(exchange: Exchange, details: GrafanaDetails) -> _Datasource | NoAnswer:
+async def find_datasource(session: ServerSession, details: GrafanaSettings) -> _Datasource | RequestFailure:
     """Look up a Grafana data source by uid or name. A data source that is not a Prometheus is a failure."""
     by = f"uid/{quote(details.uid, safe='')}" if details.uid else f"name/{quote(details.name, safe='')}"
-    answer = await exchange.ask("GET", f"/api/datasources/{by}")
-    if isinstance(answer, NoAnswer):
-        return NoAnswer(
+    answer = await session.request("GET", f"/api/datasources/{by}")
+    if isinstance(answer, RequestFailure):
+        return RequestFailure(
             cause=f"the data source {details.uid or details.name!r}: {answer.cause}", wait=answer.wait, final=answer.final
         )
     try:
         found = msgspec.json.decode(answer, type=_Datasource)
-    except UNREADABLE as wrong:
-        return NoAnswer(cause=f"the data source {details.uid or details.name!r} cannot be read: {wrong}")
+    except DECODE_ERRORS as error:
+        return RequestFailure(cause=f"the data source {details.uid or details.name!r} cannot be read: {error}")
     if "prometheus" not in found.type:
-        return NoAnswer(cause=f"the data source {found.uid} is of type {found.type!r}; expected Prometheus", final=True)
+        return RequestFailure(cause=f"the data source {found.uid} is of type {found.type!r}; expected Prometheus", final=True)
     return found
 
 
 class GrafanaProxy:
     """A client for the Prometheus API behind Grafana's data source proxy. ``fetch_info`` looks up the data source."""
 
-    def __init__(self, exchange: Exchange, external: ExternalMetrics) -> None:
+    def __init__(self, session: ServerSession, external: ExternalMetrics) -> None:
         assert external.grafana is not None
-        self._exchange, self._details, self._flavour = exchange, external.grafana, external.flavour
-        self._api = self._behind(external.grafana.uid)
+        self._session, self._details, self._flavour = session, external.grafana, external.flavour
+        self._api = self._create_proxied_api(external.grafana.uid)
 
-    def _behind(self, uid: str) -> PrometheusApi:
+    def _create_proxied_api(self, uid: str) -> PrometheusApi:
         """Return a Prometheus client that goes through Grafana's proxy for the data source ``uid``."""
         prefix = f"/api/datasources/proxy/uid/{quote(uid, safe='')}/api/v1"
-        return PrometheusApi(self._exchange, flavour=self._flavour, prefix=prefix)
+        return PrometheusApi(self._session, flavour=self._flavour, prefix=prefix)
 
     @property
     def resolution(self) -> int:
         """The precision of the server's clock readings, in ns."""
         return self._api.resolution
 
-    async def introduce(self) -> Introduction | NoAnswer:
+    async def fetch_info(self) -> ServerInfo | RequestFailure:
         """Look up the data source, and return its version and range semantics."""
-        found = await find_datasource(self._exchange, self._details)
-        if isinstance(found, NoAnswer):
+        found = await find_datasource(self._session, self._details)
+        if isinstance(found, RequestFailure):
             return found
-        self._api = self._behind(found.uid)
-        return await self._api.introduce()
+        self._api = self._create_proxied_api(found.uid)
+        return await self._api.fetch_info()
 
-    async def now(self) -> int | NoAnswer:
+    async def now(self) -> int | RequestFailure:
         """Return the data source's Unix time in ns."""
         return await self._api.now()
 
-    async def raw(self, selector: str, window: SourceWindow) -> Fetched | NoAnswer:
+    async def raw(self, selector: str, window: SourceWindow) -> FetchResult | RequestFailure:
         """Fetch the raw samples of a selector in a time window."""
         return await self._api.raw(selector, window)
 
-    async def metric_names(self) -> tuple[str, ...]:
+    async def fetch_metric_names(self) -> tuple[str, ...]:
         """Return all metric names of the data source; empty if they cannot be fetched."""
-        return await self._api.metric_names()
+        return await self._api.fetch_metric_names()
 
 
 class GrafanaQuery:
     """A client that fetches raw samples through Grafana's query API, ``/api/ds/query``."""
 
-    def __init__(self, exchange: Exchange, external: ExternalMetrics) -> None:
+    def __init__(self, session: ServerSession, external: ExternalMetrics) -> None:
         assert external.grafana is not None
-        self._exchange, self._external, self._details = exchange, external, external.grafana
+        self._session, self._external, self._details = session, external, external.grafana
         self._uid = external.grafana.uid
 
     @property
@@ -109,41 +109,41 @@ class GrafanaQuery:
         """The precision of the server's clock readings, in ns."""
         return 10**9
 
-    async def introduce(self) -> Introduction | NoAnswer:
+    async def fetch_info(self) -> ServerInfo | RequestFailure:
         """Look up the data source, and return the version and range semantics that Grafana has for it."""
-        found = await find_datasource(self._exchange, self._details)
-        if isinstance(found, NoAnswer):
+        found = await find_datasource(self._session, self._details)
+        if isinstance(found, RequestFailure):
             return found
         self._uid = found.uid
         version = str((found.jsonData or {}).get("prometheusVersion") or "")
         notes: tuple[str, ...] = ("its clock cannot be read through Grafana, so Grafana's own clock is used",)
-        boundaries = boundaries_of(version, self._external.flavour)
+        boundaries = detect_range_boundaries(version, self._external.flavour)
         if boundaries is None:
             notes = (*notes, "the data source does not report its version; assuming the range boundaries of Prometheus 3")
-        return Introduction(version=version or "unknown", range_boundaries=boundaries or "left-open", notes=notes)
+        return ServerInfo(version=version or "unknown", range_boundaries=boundaries or "left-open", notes=notes)
 
-    async def now(self) -> int | NoAnswer:
+    async def now(self) -> int | RequestFailure:
         """Return Grafana's own Unix time in ns, truncated to seconds."""
-        return await self._exchange.date("/api/health")
+        return await self._session.fetch_date("/api/health")
 
-    async def raw(self, selector: str, window: SourceWindow) -> Fetched | NoAnswer:
+    async def raw(self, selector: str, window: SourceWindow) -> FetchResult | RequestFailure:
         """Fetch the raw samples of a selector in a time window."""
-        start, end = window.start // _MS, -(-window.end // _MS)
+        start, end = window.start // _NS_PER_MS, -(-window.end // _NS_PER_MS)
         expression = f"{selector}[{end - start}ms]"
-        body = await self._exchange.ask("POST", "/api/ds/query", document=self._document(expression, start, end))
-        if isinstance(body, NoAnswer):
+        body = await self._session.request("POST", "/api/ds/query", document=self._build_request_body(expression, start, end))
+        if isinstance(body, RequestFailure):
             return body
         try:
-            found = fetched(body, expression=expression, window=window)
-        except UnusableAnswer as why:
-            return NoAnswer(cause=self._exchange.quoted([str(why)])[0], final=True)
-        return Fetched(
+            found = parse_frames(body, expression=expression, window=window)
+        except UnusableResponse as error:
+            return RequestFailure(cause=self._session.sanitize_all([str(error)])[0], final=True)
+        return FetchResult(
             series=found.series,
-            warnings=self._exchange.quoted(list(found.warnings)),
-            infos=self._exchange.quoted(list(found.infos)),
+            warnings=self._session.sanitize_all(list(found.warnings)),
+            infos=self._session.sanitize_all(list(found.infos)),
         )
 
-    def _document(self, expression: str, start: int, end: int) -> dict[str, object]:
+    def _build_request_body(self, expression: str, start_ms: int, end_ms: int) -> dict[str, object]:
         """Return the JSON body of an instant query for ``/api/ds/query``."""
         query = {
             "refId": REF_ID,
@@ -152,12 +152,12 @@ class GrafanaQuery:
             "instant": True,
             "range": False,
             "format": "time_series",
-            "intervalMs": max(1, self._external.every.ns // _MS),
-            "maxDataPoints": _MOST_POINTS,
+            "intervalMs": max(1, self._external.every.ns // _NS_PER_MS),
+            "maxDataPoints": _MAX_DATA_POINTS,
         }
-        return {"queries": [query], "from": str(start), "to": str(end)}
+        return {"queries": [query], "from": str(start_ms), "to": str(end_ms)}
 
-    async def metric_names(self) -> tuple[str, ...]:
+    async def fetch_metric_names(self) -> tuple[str, ...]:
         """Return all metric names of the data source; empty if they cannot be fetched."""
         path = f"/api/datasources/uid/{quote(self._uid, safe='')}/resources"
-        return await PrometheusApi(self._exchange, flavour=self._external.flavour, prefix=f"{path}/api/v1").metric_names()
+        return await PrometheusApi(self._session, flavour=self._external.flavour, prefix=f"{path}/api/v1").fetch_metric_names()

@@ -14,12 +14,19 @@ from urllib.parse import quote
 import msgspec
 from msgspec import Struct
 
-from meshkit_chaos.measure.exchange import Exchange
-from meshkit_chaos.measure.matrix import NotRawError, read_matrix
-from meshkit_chaos.measure.source import UNREADABLE, Fetched, Introduction, NoAnswer, RangeBoundaries, SourceWindow
+from meshkit_chaos.measure.prometheus_matrix import NotMatrixError, parse_matrix
+from meshkit_chaos.measure.server_session import ServerSession
+from meshkit_chaos.measure.source_api import (
+    DECODE_ERRORS,
+    FetchResult,
+    RangeBoundaries,
+    RequestFailure,
+    ServerInfo,
+    SourceWindow,
+)
 from meshkit_chaos.scenario.metric_sources import Flavour
 
-_MS: Final = 10**6
+_NS_PER_MS: Final = 10**6
 _PARAMETERS: Final[dict[Flavour, dict[str, str]]] = {
     "prometheus": {},
     # By default, Thanos returns partial results, and five-minute averages for old data.
@@ -46,114 +53,116 @@ class _Envelope(Struct):
 class PrometheusApi:
     """A client for the Prometheus HTTP API. ``prefix`` is the path of the API below the server's URL."""
 
-    def __init__(self, exchange: Exchange, *, flavour: Flavour, prefix: str = "/api/v1") -> None:
-        self._exchange = exchange
+    def __init__(self, session: ServerSession, *, flavour: Flavour, prefix: str = "/api/v1") -> None:
+        self._session = session
         self._flavour: Flavour = flavour
         self._prefix = prefix
 
     @property
     def resolution(self) -> int:
         """The precision of the server's clock readings, in ns."""
-        return _RESOLUTION.get(self._flavour, _MS)
+        return _RESOLUTION.get(self._flavour, _NS_PER_MS)
 
-    async def introduce(self) -> Introduction | NoAnswer:
+    async def fetch_info(self) -> ServerInfo | RequestFailure:
         """Fetch the server's build information, and return its version and range semantics."""
-        answer = await self._exchange.ask("GET", f"{self._prefix}/status/buildinfo")
-        envelope = _envelope(answer)
-        if isinstance(envelope, NoAnswer):
-            if isinstance(answer, NoAnswer) and (not answer.final or "status 401" in answer.cause):
+        answer = await self._session.request("GET", f"{self._prefix}/status/buildinfo")
+        envelope = _decode_envelope(answer)
+        if isinstance(envelope, RequestFailure):
+            if isinstance(answer, RequestFailure) and (not answer.final or "status 401" in answer.cause):
                 return answer
-            return _introduction({}, self._flavour)  # some compatible servers lack this endpoint, and some gateways block it
+            return _parse_build_info(
+                {}, self._flavour
+            )  # some compatible servers lack this endpoint, and some gateways block it
         try:
             found = msgspec.json.decode(envelope.data)
-        except UNREADABLE as wrong:
-            return NoAnswer(cause=f"its build information cannot be read: {wrong}")
-        return _introduction(found if isinstance(found, dict) else {}, self._flavour)
+        except DECODE_ERRORS as error:
+            return RequestFailure(cause=f"its build information cannot be read: {error}")
+        return _parse_build_info(found if isinstance(found, dict) else {}, self._flavour)
 
-    async def now(self) -> int | NoAnswer:
+    async def now(self) -> int | RequestFailure:
         """Query the server's Unix time, in ns."""
         envelope = await self._query("time()")
-        if isinstance(envelope, NoAnswer):
+        if isinstance(envelope, RequestFailure):
             return envelope
         try:
-            return _instant(msgspec.json.decode(envelope.data))
-        except (*UNREADABLE, KeyError, IndexError, TypeError) as wrong:
-            return NoAnswer(cause=f"its time cannot be read: {wrong}")
+            return _parse_server_time(msgspec.json.decode(envelope.data))
+        except (*DECODE_ERRORS, KeyError, IndexError, TypeError) as error:
+            return RequestFailure(cause=f"its time cannot be read: {error}")
 
-    async def raw(self, selector: str, window: SourceWindow) -> Fetched | NoAnswer:
+    async def raw(self, selector: str, window: SourceWindow) -> FetchResult | RequestFailure:
         """Fetch the raw samples of a selector in a time window.
 
         The API uses whole milliseconds, so the window is rounded outwards and samples outside it are dropped.
         """
-        start, end = window.start // _MS, -(-window.end // _MS)
+        start, end = window.start // _NS_PER_MS, -(-window.end // _NS_PER_MS)
         envelope = await self._query(f"{selector}[{end - start}ms]", time=f"{end // 1000}.{end % 1000:03d}")
-        if isinstance(envelope, NoAnswer):
+        if isinstance(envelope, RequestFailure):
             return envelope
         try:
-            series = read_matrix(envelope.data, window)
-        except NotRawError as wrong:
-            return NoAnswer(cause=str(wrong))
-        except UNREADABLE as wrong:
-            return NoAnswer(cause=f"its samples cannot be read: {wrong}")
+            series = parse_matrix(envelope.data, window)
+        except NotMatrixError as error:
+            return RequestFailure(cause=str(error))
+        except DECODE_ERRORS as error:
+            return RequestFailure(cause=f"its samples cannot be read: {error}")
         warnings = list(envelope.warnings or ())
         if envelope.isPartial:
             warnings.append("the response is partial (isPartial)")
-        return Fetched(
+        return FetchResult(
             series=series,
-            warnings=self._exchange.quoted(warnings),
-            infos=self._exchange.quoted(list(envelope.infos or ())),
+            warnings=self._session.sanitize_all(warnings),
+            infos=self._session.sanitize_all(list(envelope.infos or ())),
         )
 
-    async def metric_names(self) -> tuple[str, ...]:
+    async def fetch_metric_names(self) -> tuple[str, ...]:
         """Return all metric names on the server; empty if they cannot be fetched."""
-        envelope = _envelope(await self._exchange.ask("GET", f"{self._prefix}/label/{quote('__name__')}/values"))
-        if isinstance(envelope, NoAnswer):
+        envelope = _decode_envelope(await self._session.request("GET", f"{self._prefix}/label/{quote('__name__')}/values"))
+        if isinstance(envelope, RequestFailure):
             return ()
         try:
             return tuple(msgspec.json.decode(envelope.data, type=list[str]))
-        except UNREADABLE:
+        except DECODE_ERRORS:
             return ()
 
-    async def _query(self, text: str, **more: str) -> _Envelope | NoAnswer:
+    async def _query(self, text: str, **params: str) -> _Envelope | RequestFailure:
         """Send an instant query, and return the decoded response or the failure."""
-        form = {"query": text, **more, **_PARAMETERS[self._flavour]}
-        return _envelope(await self._exchange.ask("POST", f"{self._prefix}/query", form=form))
+        form = {"query": text, **params, **_PARAMETERS[self._flavour]}
+        return _decode_envelope(await self._session.request("POST", f"{self._prefix}/query", form=form))
 
 
-def _envelope(answer: bytes | NoAnswer) -> _Envelope | NoAnswer:
+def _decode_envelope(response: bytes | RequestFailure) -> _Envelope | RequestFailure:
     """Decode a Prometheus API response. An invalid body or an error status becomes a ``RequestFailure``."""
-    if isinstance(answer, NoAnswer):
-        return answer
+    if isinstance(response, RequestFailure):
+        return response
     try:
-        envelope = msgspec.json.decode(answer, type=_Envelope)
-    except UNREADABLE as wrong:
-        return NoAnswer(cause=f"the response is truncated, or is not from the Prometheus API: {wrong}")
+        envelope = msgspec.json.decode(response, type=_Envelope)
+    except DECODE_ERRORS as error:
+        return RequestFailure(cause=f"the response is truncated, or is not from the Prometheus API: {error}")
     if envelope.status != "success":
-        return NoAnswer(cause=f"responded with an error: {envelope.error or envelope.status}")
+        return RequestFailure(cause=f"responded with an error: {envelope.error or envelope.status}")
     return envelope
 
 
-def _instant(data: Any) -> int:
+def _parse_server_time(data: Any) -> int:
     """Convert the result of ``time()`` to ns. It is a scalar, or a one-element vector in VictoriaMetrics."""
     value = data["result"][1] if data["resultType"] == "scalar" else data["result"][0]["value"][1]
-    return round(float(value) * 1000) * _MS
+    return round(float(value) * 1000) * _NS_PER_MS
 
 
-def _introduction(found: dict[str, Any], flavour: Flavour) -> Introduction:
+def _parse_build_info(build_info: dict[str, Any], flavour: Flavour) -> ServerInfo:
     """Derive the server's version, range semantics and configuration warnings from its build information."""
-    version = str(found.get("version") or "")
-    application = str(found.get("application") or "")
+    version = str(build_info.get("version") or "")
+    application = str(build_info.get("application") or "")
     notes = []
     if "mimir" in application.lower() and flavour != "mimir":
         notes.append(f"it identifies itself as {application}: set `flavour: mimir`")
-    boundaries = boundaries_of(version, flavour)
+    boundaries = detect_range_boundaries(version, flavour)
     if boundaries is None:
         notes.append(f"the range boundaries of version {version!r} are unknown; assuming those of Prometheus 3")
     name = f"{application} {version}".strip()
-    return Introduction(version=name or "unknown", range_boundaries=boundaries or "left-open", notes=tuple(notes))
+    return ServerInfo(version=name or "unknown", range_boundaries=boundaries or "left-open", notes=tuple(notes))
 
 
-def boundaries_of(version: str, flavour: Flavour) -> RangeBoundaries | None:
+def detect_range_boundaries(version: str, flavour: Flavour) -> RangeBoundaries | None:
     """Return whether a server's ranges include their start time, or None if that is unknown.
 
     They do in Prometheus 2, but not in Prometheus 3 or VictoriaMetrics.

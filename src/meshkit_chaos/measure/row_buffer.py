@@ -13,7 +13,7 @@ from collections.abc import Iterable, Sequence
 from operator import attrgetter
 from typing import Final
 
-from meshkit_chaos.journal.rows import Headers, Row
+from meshkit_chaos.journal.sample_rows import HeaderCache, Row
 
 _TIME: Final = attrgetter("time")
 
@@ -21,27 +21,27 @@ _TIME: Final = attrgetter("time")
 class RowBuffer:
     """A time-ordered buffer of one member's rows, in server time. Released rows are remembered for ``kept`` ns."""
 
-    __slots__ = ("_headers", "_kept", "_late", "_taken", "_waiting")
+    __slots__ = ("_headers", "_kept", "_late", "_released", "_waiting")
 
-    def __init__(self, headers: Headers, *, kept: int) -> None:
+    def __init__(self, headers: HeaderCache, *, kept: int) -> None:
         self._headers, self._kept = headers, kept
         self._waiting: deque[Row] = deque()
-        self._taken: deque[Row] = deque()
+        self._released: deque[Row] = deque()
         self._late: dict[int, Row] = {}
 
-    def put(self, several: Sequence[Sequence[Row]]) -> None:
+    def put(self, batches: Sequence[Sequence[Row]]) -> None:
         """Merge rows into the buffer, replacing known values. Each batch holds series that were scraped together."""
-        first = min(rows[0].time for rows in several)
+        first = min(rows[0].time for rows in batches)
         overlap: list[Row] = []
         while self._waiting and self._waiting[-1].time >= first:
             overlap.append(self._waiting.pop())
-        if len(several) == 1 and not overlap:
-            self._waiting.extend(several[0])
+        if len(batches) == 1 and not overlap:
+            self._waiting.extend(batches[0])
             return
         merged: dict[int, Row] = {}
-        for rows in (overlap, *several):
+        for rows in (overlap, *batches):
             for row in rows:
-                merged[row.time] = self._joined(merged.get(row.time), row)
+                merged[row.time] = self._merge_rows(merged.get(row.time), row)
         self._waiting.extend(merged[time] for time in sorted(merged))
 
     def put_late(self, rows: Iterable[Row]) -> int:
@@ -50,42 +50,42 @@ class RowBuffer:
         Each late sample is counted once.
         """
         late = 0
-        known = {row.time: row for row in self._taken} | self._late
+        known = {row.time: row for row in self._released} | self._late
         for row in rows:
             given = known.get(row.time)
             if given is not None and given.header is row.header:
                 continue
             late += len(set(row.header.labels).difference(given.header.labels if given is not None else ()))
-            self._late[row.time] = known[row.time] = self._joined(given, row)
+            self._late[row.time] = known[row.time] = self._merge_rows(given, row)
         return late
 
-    def take_until(self, end: int) -> list[Row]:
+    def pop_until(self, end: int) -> list[Row]:
         """Remove and return all buffered rows before the time ``end``."""
         waiting = self._waiting
         rows = []
         while waiting and waiting[0].time < end:
             rows.append(waiting.popleft())
-        self._taken.extend(rows[bisect_left(rows, end - self._kept, key=_TIME) :])
-        while self._taken and self._taken[0].time < end - self._kept:
-            self._taken.popleft()
+        self._released.extend(rows[bisect_left(rows, end - self._kept, key=_TIME) :])
+        while self._released and self._released[0].time < end - self._kept:
+            self._released.popleft()
         self._late = {time: row for time, row in self._late.items() if time >= end - self._kept}
         return rows
 
     def without(self, names: set[str]) -> None:
         """Remove the series of the named metrics from all buffered rows."""
-        kept = (self._reduced(row, names) for row in self._waiting)
+        kept = (self._without_metrics(row, names) for row in self._waiting)
         self._waiting = deque(row for row in kept if row.values)
 
-    def _reduced(self, row: Row, names: set[str]) -> Row:
+    def _without_metrics(self, row: Row, names: set[str]) -> Row:
         """Return a copy of a row without the series of the named metrics."""
-        places = [place for place, name in enumerate(row.header.names) if name not in names]
-        header = self._headers.of(tuple(row.header.labels[place] for place in places))
-        return Row(row.time, header, tuple(row.values[place] for place in places))
+        indexes = [place for place, name in enumerate(row.header.names) if name not in names]
+        header = self._headers.get_or_create(tuple(row.header.labels[place] for place in indexes))
+        return Row(row.time, header, tuple(row.values[place] for place in indexes))
 
-    def _joined(self, before: Row | None, now: Row) -> Row:
+    def _merge_rows(self, old: Row | None, new: Row) -> Row:
         """Merge two rows of the same time. For a series in both, the newer value wins."""
-        if before is None or before.header is now.header:
-            return now
-        values = dict(zip(before.header.labels, before.values, strict=True))
-        values.update(zip(now.header.labels, now.values, strict=True))
-        return Row(now.time, self._headers.of(tuple(values)), tuple(values.values()))
+        if old is None or old.header is new.header:
+            return new
+        values = dict(zip(old.header.labels, old.values, strict=True))
+        values.update(zip(new.header.labels, new.values, strict=True))
+        return Row(new.time, self._headers.get_or_create(tuple(values)), tuple(values.values()))

@@ -16,31 +16,31 @@ from typing import Final
 import httpx2
 
 from meshkit_chaos.clock import Clock
-from meshkit_chaos.indicators.inputs import sources_of
-from meshkit_chaos.indicators.probe_rounds import PROBE_DURATION
+from meshkit_chaos.indicators.probe_uncertainty import PROBE_DURATION
+from meshkit_chaos.indicators.query_sources import find_query_sources
 from meshkit_chaos.journal import events as ev
-from meshkit_chaos.journal.recorder import MemberSamples, Recorder
-from meshkit_chaos.journal.rows import Timed
+from meshkit_chaos.journal.sample_recorder import MemberSamples, Recorder
+from meshkit_chaos.journal.sample_rows import TimedSamples
 from meshkit_chaos.journal.samples import Round
-from meshkit_chaos.measure.annotations import Annotator
-from meshkit_chaos.measure.connecting import Connection
-from meshkit_chaos.measure.exposition import Wanted
-from meshkit_chaos.measure.external import ExternalSource
-from meshkit_chaos.measure.fetch import scrape_client
-from meshkit_chaos.measure.machine import MachineSource, Witness
-from meshkit_chaos.measure.probes import Prober, RunCheck
-from meshkit_chaos.measure.scrape import SCRAPE, Scraper
-from meshkit_chaos.promql import Query, names_in, parse
+from meshkit_chaos.measure.exposition_parser import MetricFilter
+from meshkit_chaos.measure.external_source import ExternalSource
+from meshkit_chaos.measure.grafana_annotations import Annotator
+from meshkit_chaos.measure.machine_load import MachineSampler, MachineSource
+from meshkit_chaos.measure.page_fetcher import create_scrape_client
+from meshkit_chaos.measure.prober import Prober, RunCheck
+from meshkit_chaos.measure.scraper import SCRAPE, Scraper
+from meshkit_chaos.measure.server_connection import ServerConnection
+from meshkit_chaos.promql import Query, parser, referenced_names
 from meshkit_chaos.scenario.metric_sources import TlsFiles
 from meshkit_chaos.slo import CommandCheck, Duration, Indicator, Probe
 
-_LOOKS: Final = frozenset(4**power for power in range(1, 12))
+_NAME_CHECK_ROUNDS: Final = frozenset(4**power for power in range(1, 12))
 """The rounds after which to search for misspelled metric names. Some metrics appear only with their first event."""
 _PLAIN_NAME: Final = re.compile(r"[a-zA-Z_:][a-zA-Z0-9_:]*")
 """A metric or label name that is valid in every version of Prometheus."""
 
 
-def _check_of(probe: Probe, check: RunCheck, check_from: Callable[[str], RunCheck] | None) -> RunCheck:
+def _select_check_runner(probe: Probe, check: RunCheck, check_from: Callable[[str], RunCheck] | None) -> RunCheck:
     """Return the function that runs a probe's checks: from the client that the probe names, or else ``check``.
 
     Raises ValueError if the probe names a client and ``check_from`` is None.
@@ -74,7 +74,7 @@ class Sampler:
         clock: Clock,
         client: httpx2.AsyncClient | None = None,
         tls: tuple[TlsFiles | None, Path] = (None, Path()),
-        external: Connection | None = None,
+        external: ServerConnection | None = None,
         annotator: Annotator | None = None,
         machine: MachineSource | None = None,
         check_from: Callable[[str], RunCheck] | None = None,
@@ -83,13 +83,13 @@ class Sampler:
         self.recorder = Recorder()
         self._clock, self._client, self._targets, self._tls = clock, client, targets, tls
         self._every, self._timeout = every, min(timeout, every)
-        self._queries = {text: parse(text) for text in dict.fromkeys(indicator.query for indicator in indicators)}
-        probes = probes_of(indicators)
+        self._queries = {text: parser(text) for text in dict.fromkeys(indicator.query for indicator in indicators)}
+        probes = unique_probes(indicators)
         self._probers = [
             Prober(
                 probe=probe,
                 members=members,
-                check=check_for(probe) if check_for else _check_of(probe, check, check_from),
+                check=check_for(probe) if check_for else _select_check_runner(probe, check, check_from),
                 clock=clock,
                 on_round=self._on_round,
                 timed=any(PROBE_DURATION in query.metric_names for query in self._queries.values()),
@@ -99,60 +99,60 @@ class Sampler:
         by_name = {probe.name: probe for probe in probes}
         ranges = [query for text, query in self._queries.items() if "[" in text]
         # Extra samples would bias averages over a range, and commands are expensive.
-        self._steady = {source for query in ranges for source in sources_of(query, by_name)}
-        self._steady |= {probe.name for probe in probes if isinstance(probe.check, CommandCheck)}
+        self._fixed_rate = {source for query in ranges for source in find_query_sources(query, by_name)}
+        self._fixed_rate |= {probe.name for probe in probes if isinstance(probe.check, CommandCheck)}
         self._external, self._annotator = external, annotator
-        self._witness = Witness(machine, clock=clock, on_round=self._on_round) if machine is not None else None
+        self._machine_sampler = MachineSampler(machine, clock=clock, on_round=self._on_round) if machine is not None else None
         if annotator is not None:
-            annotator.tell(lambda text: self._noted(ev.ProblemNoted(where="annotations", message=text)))
+            annotator.set_problem_handler(lambda text: self._publish_event(ev.ProblemNoted(where="annotations", message=text)))
         self._source: ExternalSource | None = None
         self._scraped = [self._queries[indicator.query] for indicator in indicators if indicator.source == SCRAPE]
-        self._notes: list[ev.AnyEvent] = []
-        self._listeners: list[Callable[[ev.AnyEvent], object]] = []
-        self._followers: list[Callable[[Round], None]] = []
+        self._events: list[ev.AnyEvent] = []
+        self._event_listeners: list[Callable[[ev.AnyEvent], object]] = []
+        self._round_listeners: list[Callable[[Round], None]] = []
         self._scraper: Scraper | None = None
-        self._wanted, self._scrapes, self._missed = Wanted(None), 0, set[str]()
+        self._wanted, self._scrapes, self._reported_missing = MetricFilter(None), 0, set[str]()
         self._stopped = False
 
-    def follow(self, listener: Callable[[Round], None]) -> None:
+    def subscribe_to_rounds(self, listener: Callable[[Round], None]) -> None:
         """Call ``listener`` with every future round once it is recorded. Rounds of one source arrive in tick order."""
-        self._followers.append(listener)
+        self._round_listeners.append(listener)
 
-    def tell(self, listener: Callable[[ev.AnyEvent], object]) -> None:
+    def add_event_listener(self, listener: Callable[[ev.AnyEvent], object]) -> None:
         """Call ``listener`` with every past and future journal event of the sources, such as warnings."""
-        self._listeners.append(listener)
-        for event in self._notes:
+        self._event_listeners.append(listener)
+        for event in self._events:
             listener(event)
 
     async def run(self) -> None:
         """Sample until stopped or cancelled. Raises CannotRun if a source cannot be opened, or else only internal errors."""
         async with AsyncExitStack() as stack:
             if not self._stopped:
-                await self._open(stack)
+                await self._open_metrics_source(stack)
             group = await stack.enter_async_context(asyncio.TaskGroup())
-            for source in self._sources():
+            for source in self._background_workers():
                 group.create_task(source.run())
 
-    async def _open(self, stack: AsyncExitStack) -> None:
+    async def _open_metrics_source(self, stack: AsyncExitStack) -> None:
         """Connect to the external metrics server, or else create the scraper."""
         if self._external is not None:
-            opened = self._external.open(self._scraped, on_round=self._on_timed_round, note=self._noted)
+            opened = self._external.open(self._scraped, on_round=self._on_timed_round, note=self._publish_event)
             self._source = await stack.enter_async_context(opened)
         elif self._targets:
             client = self._client
             if client is None:
-                client = await stack.enter_async_context(scrape_client(len(self._targets), *self._tls))
+                client = await stack.enter_async_context(create_scrape_client(len(self._targets), *self._tls))
             self._scraper = self._make_scraper(client)
 
-    def _sources(self) -> list[Scraper | ExternalSource | Prober | Annotator | Witness]:
+    def _background_workers(self) -> list[Scraper | ExternalSource | Prober | Annotator | MachineSampler]:
         """Return the scraper, probers and other components that run until they are stopped."""
-        sources = (self._source, self._scraper, *self._probers, self._annotator, self._witness)
+        sources = (self._source, self._scraper, *self._probers, self._annotator, self._machine_sampler)
         return [one for one in sources if one is not None]
 
     def stop(self) -> None:
         """Start no new round. ``run`` returns once the current rounds are complete, which takes one timeout at most."""
         self._stopped = True
-        for source in self._sources():
+        for source in self._background_workers():
             source.stop()
 
     @property
@@ -161,18 +161,18 @@ class Sampler:
         probed = {prober.source: prober.skipped for prober in self._probers}
         return probed if self._scraper is None else {SCRAPE: self._scraper.skipped, **probed}
 
-    def trouble(self, source: str) -> str:
+    def current_problem(self, source: str) -> str:
         """Return why a source currently produces no rounds, or an empty string if no problem is known."""
         return self._source.trouble if self._source is not None and source == SCRAPE else ""
 
-    def hasten(self, source: str, *, wanted: bool) -> None:
+    def set_accelerated(self, source: str, *, enabled: bool) -> None:
         """Switch the probe ``source`` between a faster rate and its normal one, unless its rate must stay fixed."""
         for prober in self._probers:
-            if prober.source == source and source not in self._steady:
-                prober.hasten(wanted=wanted)
+            if prober.source == source and source not in self._fixed_rate:
+                prober.set_accelerated(enabled=enabled)
 
     def _make_scraper(self, client: httpx2.AsyncClient) -> Scraper:
-        self._wanted = wanted_by(self._queries.values())
+        self._wanted = build_metric_filter(self._queries.values())
         return Scraper(
             targets=self._targets,
             every=self._every,
@@ -188,42 +188,42 @@ class Sampler:
         self.recorder.add(round_, samples)
         if round_.source == SCRAPE:
             self._scrapes += 1
-            if self._scrapes in _LOOKS:
-                self._miss()
-        for listener in self._followers:
+            if self._scrapes in _NAME_CHECK_ROUNDS:
+                self._report_misspelled_metrics()
+        for listener in self._round_listeners:
             listener(round_)
 
-    def _miss(self) -> None:
+    def _report_misspelled_metrics(self) -> None:
         """Report queried metrics that the members export under a similar name, because such queries match nothing."""
-        for name, near in self._wanted.spelt_otherwise().items():
-            if name not in self._missed:
-                self._missed.add(name)
-                self._noted(ev.MetricMissing(source=SCRAPE, metric=name, near=near))
+        for name, near in self._wanted.find_alternative_names().items():
+            if name not in self._reported_missing:
+                self._reported_missing.add(name)
+                self._publish_event(ev.MetricMissing(source=SCRAPE, metric=name, near=near))
 
-    def _on_timed_round(self, round_: Round, samples: Mapping[str, Timed]) -> None:
+    def _on_timed_round(self, round_: Round, samples: Mapping[str, TimedSamples]) -> None:
         """Record a round of an external server, whose samples have their own timestamps, and notify the subscribers."""
         self.recorder.add_timed(round_, samples)
-        for listener in self._followers:
+        for listener in self._round_listeners:
             listener(round_)
 
-    def _noted(self, event: ev.AnyEvent) -> None:
+    def _publish_event(self, event: ev.AnyEvent) -> None:
         """Store a journal event and pass it to the subscribers."""
-        self._notes.append(event)
-        for listener in self._listeners:
+        self._events.append(event)
+        for listener in self._event_listeners:
             listener(event)
 
 
-def wanted_by(queries: Iterable[Query]) -> Wanted:
+def build_metric_filter(queries: Iterable[Query]) -> MetricFilter:
     """Return a filter for the metrics that the queries read. It keeps everything if a selector names no metric."""
-    several = tuple(queries)
-    selectors = [selector for query in several for selector in query.selectors]
-    any_names = any(not _PLAIN_NAME.fullmatch(name) for query in several for name in names_in(query))
+    all_queries = tuple(queries)
+    selectors = [selector for query in all_queries for selector in query.selectors]
+    any_names = any(not _PLAIN_NAME.fullmatch(name) for query in all_queries for name in referenced_names(query))
     if any(not selector.metric for selector in selectors):
-        return Wanted(None, any_names=any_names)
-    return Wanted(frozenset(selector.metric for selector in selectors), any_names=any_names)
+        return MetricFilter(None, any_names=any_names)
+    return MetricFilter(frozenset(selector.metric for selector in selectors), any_names=any_names)
 
 
-def probes_of(indicators: Iterable[Indicator]) -> tuple[Probe, ...]:
+def unique_probes(indicators: Iterable[Indicator]) -> tuple[Probe, ...]:
     """Return the distinct probes of the indicators.
 
     Raises ValueError if two different probes share a name, or if a probe is named ``scrape``.

@@ -5,25 +5,25 @@ from __future__ import annotations
 from collections.abc import Sequence
 from functools import lru_cache
 
-from meshkit_chaos.journal.recorder import Sample
-from meshkit_chaos.promql.series import Labels, labels_of
+from meshkit_chaos.journal.sample_recorder import Sample
+from meshkit_chaos.promql.series import Labels, make_labels
 
 
-def labelled(samples: Sequence[Sample], *, member: str, is_up: bool) -> list[Sample]:
+def label_scraped_samples(samples: Sequence[Sample], *, member: str, is_up: bool) -> list[Sample]:
     """Add the target labels to a member's samples, and append its ``up`` sample, which replaces an exported one."""
-    mine = up_labels(member)
-    own = [(with_target(labels, member), value) for labels, value in samples]
-    return [*(sample for sample in own if sample[0] != mine), (mine, 1.0 if is_up else 0.0)]
+    up = up_labels(member)
+    own = [(add_target_labels(labels, member), value) for labels, value in samples]
+    return [*(sample for sample in own if sample[0] != up), (up, 1.0 if is_up else 0.0)]
 
 
 @lru_cache(maxsize=1024)
 def up_labels(member: str) -> Labels:
     """Return the labels of the ``up`` series, which shows whether a member's scrape succeeded."""
-    return labels_of("up", {"instance": member, "member": member})
+    return make_labels("up", {"instance": member, "member": member})
 
 
 @lru_cache(maxsize=65_536)
-def with_target(labels: Labels, member: str) -> Labels:
+def add_target_labels(labels: Labels, member: str) -> Labels:
     """Add the ``instance`` and ``member`` labels. Existing labels of these names get the prefix ``exported_``."""
     moved = dict(labels)
     for name in ("instance", "member"):

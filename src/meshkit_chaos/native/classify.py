@@ -12,12 +12,12 @@ from typing import Final
 
 from msgspec import Struct
 
-from meshkit_chaos.journal.binaries import BinaryClass, BinaryFacts
-from meshkit_chaos.native import elf, macho, marks, pe
-from meshkit_chaos.native.image import Image
-from meshkit_chaos.native.source import Malformed, NoProgram, Source, Swept, printable, sweep
+from meshkit_chaos.journal.binary_facts import BinaryClass, BinaryFacts
+from meshkit_chaos.native import byte_signatures, elf, macho, pe
+from meshkit_chaos.native.byte_source import ByteSource, Malformed, NotAProgram, ScanResult, scan_bytes, to_printable
+from meshkit_chaos.native.executable_headers import ExecutableHeaders
 
-MOST_BEHIND: Final = 4096
+MAX_TRAILING_BYTES: Final = 4096
 """Up to this many bytes after the program count as padding or a signature. More, or an archive, count as a payload."""
 _ZIP_END: Final = b"PK\x05\x06"
 _ZIP_TAIL: Final = 65_557
@@ -26,7 +26,7 @@ _ARCHIVES: Final = (
     (b"\x1f\x8b", "gzip data"),
     (b"(\xb5/\xfd", "zstd data"),
     (b"!<arch>\n", "a static library"),
-    (marks.METADATA[:4], "bare IL metadata"),
+    (byte_signatures.METADATA[:4], "bare IL metadata"),
     (b"\0asm", "WebAssembly"),
     (b"BC\xc0\xde", "LLVM bitcode"),
 )
@@ -35,7 +35,7 @@ _LOADER: Final = re.compile(r"/(?:.*/)?(?:ld[\w.-]*so[\d.]*|linker(?:64)?(?:_asa
 _RUST_COMMIT: Final = re.compile(rb"/rustc/([0-9a-f]{40})/")
 
 
-class _Sorted(Struct, frozen=True):
+class _Classification(Struct, frozen=True):
     """A binary's class and the evidence for it. ``refusals`` lists why it is not native, and is empty for native code."""
 
     binary_class: BinaryClass
@@ -44,29 +44,29 @@ class _Sorted(Struct, frozen=True):
     refusals: tuple[str, ...] = ()
 
 
-def classify(source: Source, *, path: str) -> BinaryFacts:
+def classify(source: ByteSource, *, path: str) -> BinaryFacts:
     """Classify a file as native, JIT-compiled, a script and so on, from its headers and one pass over its bytes.
 
     No content causes an exception. Raises Malformed only if the file changes while it is read.
     """
-    swept = sweep(source, marks.MARKS)
+    scan = scan_bytes(source, byte_signatures.SIGNATURES)
     start = source.read(0, 512)
-    reader = _reader(source, start)
+    reader = _select_parser(source, start)
     if reader is None:
-        found = _no_program(source, start)
-        return _facts(
-            path, source, swept, found.binary_class if found.binary_class in ("script", "archive") else "other", found
+        found = _classify_non_executable(source, start)
+        return _build_facts(
+            path, source, scan, found.binary_class if found.binary_class in ("script", "archive") else "other", found
         )
     form, read = reader
     try:
         image = read(source)
     except Malformed as error:
-        found = _Sorted("unknown" if isinstance(error, NoProgram) else "damaged", refusals=(str(error),))
-        return _facts(path, source, swept, form, found)
-    return _facts(path, source, swept, form, _sorted(source, image, swept), image)
+        found = _Classification("unknown" if isinstance(error, NotAProgram) else "damaged", refusals=(str(error),))
+        return _build_facts(path, source, scan, form, found)
+    return _build_facts(path, source, scan, form, _classify_executable(source, image, scan), image)
 
 
-def _reader(source: Source, start: bytes) -> tuple[str, Callable[[Source], Image]] | None:
+def _select_parser(source: ByteSource, start: bytes) -> tuple[str, Callable[[ByteSource], ExecutableHeaders]] | None:
     """Return the executable format that the first bytes indicate and its parser, or None if there is no such format."""
     if start.startswith(elf.MAGIC):
         return "elf", elf.read_elf
@@ -75,16 +75,23 @@ def _reader(source: Source, start: bytes) -> tuple[str, Callable[[Source], Image
     return ("pe", pe.read_pe) if start.startswith(pe.MAGIC) else None
 
 
-def _facts(path: str, source: Source, swept: Swept, form: str, found: _Sorted, image: Image | None = None) -> BinaryFacts:
+def _build_facts(
+    path: str,
+    source: ByteSource,
+    scan: ScanResult,
+    file_format: str,
+    result: _Classification,
+    image: ExecutableHeaders | None = None,
+) -> BinaryFacts:
     return BinaryFacts(
         path=path,
-        digest=swept.digest,
+        digest=scan.digest,
         size=source.size,
-        format=form,
-        binary_class=found.binary_class,
-        toolchain=found.toolchain,
-        evidence=found.evidence,
-        refusals=found.refusals,
+        format=file_format,
+        binary_class=result.binary_class,
+        toolchain=result.toolchain,
+        evidence=result.evidence,
+        refusals=result.refusals,
         platforms=image.platforms if image else (),
         executable=image.executable if image else False,
         static=image.static if image else False,
@@ -94,54 +101,54 @@ def _facts(path: str, source: Source, swept: Swept, form: str, found: _Sorted, i
     )
 
 
-def _no_program(source: Source, start: bytes) -> _Sorted:
+def _classify_non_executable(source: ByteSource, start: bytes) -> _Classification:
     """Classify a file that is not ELF, Mach-O or PE: as a script, an archive, Java bytecode, empty or unknown."""
     if not source.size:
-        return _Sorted("damaged", refusals=("the file is empty",))
+        return _Classification("damaged", refusals=("the file is empty",))
     if start.startswith(b"#!"):
-        line = printable(start.partition(b"\n")[0][2:].strip())[:200]
-        if _ends_as_zip(source):
-            return _Sorted(
+        line = to_printable(start.partition(b"\n")[0][2:].strip())[:200]
+        if _ends_with_zip_archive(source):
+            return _Classification(
                 "script", evidence=(f"#! {line}", "followed by a zip archive"), refusals=(f"a zip app, run by {line}",)
             )
-        return _Sorted("script", evidence=(f"#! {line}",), refusals=(f"a script, run by {line}",))
+        return _Classification("script", evidence=(f"#! {line}",), refusals=(f"a script, run by {line}",))
     if start.startswith(macho.UNIVERSAL):
-        return _Sorted("jit", refusals=("Java bytecode (a class file), which needs a virtual machine",))
-    for magic, what in _ARCHIVES:
+        return _Classification("jit", refusals=("Java bytecode (a class file), which needs a virtual machine",))
+    for magic, description in _ARCHIVES:
         if start.startswith(magic):
-            return _Sorted("archive", evidence=(what,), refusals=(f"{what}, not a program",))
-    shown = printable(start[:8])
-    return _Sorted("unknown", refusals=(f"it starts with {shown!r}: neither ELF, nor Mach-O, nor PE, nor a script",))
+            return _Classification("archive", evidence=(description,), refusals=(f"{description}, not a program",))
+    shown = to_printable(start[:8])
+    return _Classification("unknown", refusals=(f"it starts with {shown!r}: neither ELF, nor Mach-O, nor PE, nor a script",))
 
 
-def _ends_as_zip(source: Source) -> bool:
+def _ends_with_zip_archive(source: ByteSource) -> bool:
     tail = min(source.size, _ZIP_TAIL)
     return _ZIP_END in source.read(source.size - tail, tail)
 
 
-def _sorted(source: Source, image: Image, swept: Swept) -> _Sorted:
+def _classify_executable(source: ByteSource, image: ExecutableHeaders, scan: ScanResult) -> _Classification:
     """Classify a parsed executable. Every reason against native code is reported, and the first determines the class."""
     against: list[tuple[BinaryClass, str]] = [
-        *(("jit", reason) for reason in _runtimes(source, image, swept)),
-        *(("embeds-interpreter", reason) for reason in _interpreters(image, swept.marks)),
-        *(("packed", reason) for reason in _hidden(source, image)),
+        *(("jit", reason) for reason in _find_jit_evidence(source, image, scan)),
+        *(("embeds-interpreter", reason) for reason in _find_interpreter_evidence(image, scan.marks)),
+        *(("packed", reason) for reason in _find_packing_evidence(source, image)),
     ]
-    toolchain, evidence = _toolchain(source, image, swept.marks)
+    toolchain, evidence = _detect_toolchain(source, image, scan.marks)
     if against:
-        return _Sorted(against[0][0], toolchain, evidence, tuple(reason for _, reason in against))
+        return _Classification(against[0][0], toolchain, evidence, tuple(reason for _, reason in against))
     if image.executable and not image.entry:
-        return _Sorted("unknown", toolchain, evidence, ("there is no machine code at its entry point",))
+        return _Classification("unknown", toolchain, evidence, ("there is no machine code at its entry point",))
     if not image.code:
-        return _Sorted("unknown", toolchain, evidence, ("it contains no machine code",))
+        return _Classification("unknown", toolchain, evidence, ("it contains no machine code",))
     if image.loader and not _LOADER.fullmatch(image.loader):
-        why = f"it is started by {image.loader}, which is not a known dynamic linker and could run other code"
-        return _Sorted("unknown", toolchain, evidence, (why,))
-    return _Sorted("native", toolchain, evidence)
+        message = f"it is started by {image.loader}, which is not a known dynamic linker and could run other code"
+        return _Classification("unknown", toolchain, evidence, (message,))
+    return _Classification("native", toolchain, evidence)
 
 
-def _runtimes(source: Source, image: Image, swept: Swept) -> Iterator[str]:
+def _find_jit_evidence(source: ByteSource, image: ExecutableHeaders, scan: ScanResult) -> Iterator[str]:
     """Yield each sign that a program needs a .NET, Mono or Java runtime."""
-    found = swept.marks
+    found = scan.marks
     if image.managed:
         yield "it is a .NET assembly: it has a CLR header"
     if "metadata" in found:
@@ -154,60 +161,60 @@ def _runtimes(source: Source, image: Image, swept: Swept) -> Iterator[str]:
             yield "a .NET host (apphost): it loads a runtime and a .dll"
     elif "app-place" in found:
         yield "a .NET host (apphost) that is not bound to its .dll yet"
-    for name, reason in marks.JIT.items():
-        if name in found and not (name == "jvm" and marks.JAVA_IMAGE_SECTION in image.sections):
+    for name, reason in byte_signatures.JIT.items():
+        if name in found and not (name == "jvm" and byte_signatures.JAVA_IMAGE_SECTION in image.sections):
             yield reason
-    yield from _needs(image, "jit")
+    yield from _find_linked_runtimes(image, "jit")
 
 
-def _interpreters(image: Image, found: Mapping[str, int]) -> Iterator[str]:
+def _find_interpreter_evidence(image: ExecutableHeaders, found: Mapping[str, int]) -> Iterator[str]:
     """Yield each sign that a program embeds an interpreter. ``found`` holds the offsets of the signatures in the file."""
-    if marks.PYTHON_SECTION in image.sections:
-        yield f"it contains CPython (section {marks.PYTHON_SECTION})"
-    if marks.PYINSTALLER_SECTION in image.sections:
-        yield f"it contains a PyInstaller archive (section {marks.PYINSTALLER_SECTION})"
-    for name, what in marks.INTERPRETERS.items():
+    if byte_signatures.PYTHON_SECTION in image.sections:
+        yield f"it contains CPython (section {byte_signatures.PYTHON_SECTION})"
+    if byte_signatures.PYINSTALLER_SECTION in image.sections:
+        yield f"it contains a PyInstaller archive (section {byte_signatures.PYINSTALLER_SECTION})"
+    for name, description in byte_signatures.INTERPRETERS.items():
         if name in found:
-            yield f"it contains {what}"
-    yield from _needs(image, "embeds-interpreter")
+            yield f"it contains {description}"
+    yield from _find_linked_runtimes(image, "embeds-interpreter")
 
 
-def _needs(image: Image, binary_class: str) -> Iterator[str]:
+def _find_linked_runtimes(image: ExecutableHeaders, binary_class: str) -> Iterator[str]:
     """Yield a reason for each linked library that puts a program in this class, such as ``libjvm`` for ``jit``."""
     for library in image.linked:
         name = library.rpartition("/")[2].lower()
-        for begin, of_class, what in marks.LIBRARIES:
-            own = begin.removeprefix("lib") if name.endswith(".dll") else begin
+        for prefix, of_class, description in byte_signatures.LIBRARIES:
+            own = prefix.removeprefix("lib") if name.endswith(".dll") else prefix
             if of_class == binary_class and name.startswith(own):
-                yield f"it is linked with {library}: {what}"
+                yield f"it is linked with {library}: {description}"
 
 
-def _hidden(source: Source, image: Image) -> Iterator[str]:
+def _find_packing_evidence(source: ByteSource, image: ExecutableHeaders) -> Iterator[str]:
     """Yield each sign of content that cannot be inspected: UPX packing, or data appended to the program."""
-    if marks.UPX in source.read(0, 4096) or any(name.startswith("UPX") for name in image.sections):
+    if byte_signatures.UPX in source.read(0, 4096) or any(name.startswith("UPX") for name in image.sections):
         yield "it is packed with UPX, so its real code cannot be inspected"
-    behind = source.size - image.end
-    zipped = behind > 0 and _ZIP_END in source.read(max(image.end, source.size - _ZIP_TAIL), _ZIP_TAIL)
-    if behind > MOST_BEHIND or zipped:
-        what = "a zip archive" if zipped else "data that no header accounts for"
-        yield f"{behind} bytes are appended to the program: {what}, whose purpose is unknown"
+    trailing = source.size - image.end
+    zipped = trailing > 0 and _ZIP_END in source.read(max(image.end, source.size - _ZIP_TAIL), _ZIP_TAIL)
+    if trailing > MAX_TRAILING_BYTES or zipped:
+        description = "a zip archive" if zipped else "data that no header accounts for"
+        yield f"{trailing} bytes are appended to the program: {description}, whose purpose is unknown"
 
 
-def _toolchain(source: Source, image: Image, found: Mapping[str, int]) -> tuple[str, tuple[str, ...]]:
+def _detect_toolchain(source: ByteSource, image: ExecutableHeaders, found: Mapping[str, int]) -> tuple[str, tuple[str, ...]]:
     """Return the toolchain that built a program, or "" if it is unknown, and the evidence."""
     evidence = [image.entry] if image.entry else []
     sections = set(image.sections)
-    for code, others in marks.DOTNET_SECTIONS:
+    for code, others in byte_signatures.DOTNET_SECTIONS:
         if code in sections and (more := sorted(others & sections)):
             return "dotnet", (*evidence, f"sections {code}, {', '.join(more)}: code compiled by .NET Native AOT")
-    if marks.GO_SECTION in sections or "go" in found:
+    if byte_signatures.GO_SECTION in sections or "go" in found:
         return "go", (*evidence, f"build information of Go{_go_version(source, found)}")
     if compiler := next((text for text in image.comments if text.startswith("rustc ")), ""):
         return "rust", (*evidence, f"the section .comment names {compiler}")
     if "rust" in found and (commit := _RUST_COMMIT.match(source.read(found["rust"], 48))):
         return "rust", (*evidence, f"paths of the Rust library: /rustc/{commit[1][:12].decode()}")
-    if marks.JAVA_IMAGE_SECTION in sections:
-        return "graalvm", (*evidence, f"section {marks.JAVA_IMAGE_SECTION}: a GraalVM native image")
+    if byte_signatures.JAVA_IMAGE_SECTION in sections:
+        return "graalvm", (*evidence, f"section {byte_signatures.JAVA_IMAGE_SECTION}: a GraalVM native image")
     if compiler := next(
         (text for text in image.comments if text.startswith(("GCC:", "clang", "Debian clang", "Ubuntu clang"))), ""
     ):
@@ -215,11 +222,11 @@ def _toolchain(source: Source, image: Image, found: Mapping[str, int]) -> tuple[
     return "", tuple(evidence)
 
 
-def _go_version(source: Source, found: Mapping[str, int]) -> str:
+def _go_version(source: ByteSource, found: Mapping[str, int]) -> str:
     """Return " (VERSION)" if the file's Go build information contains its version (Go 1.18 and later), otherwise ""."""
     if "go" not in found:
         return ""
     head = source.read(found["go"], 128)
     if len(head) < 34 or not head[15] & 2:
         return ""
-    return f" ({printable(head[33 : 33 + min(head[32], 64)])})"
+    return f" ({to_printable(head[33 : 33 + min(head[32], 64)])})"

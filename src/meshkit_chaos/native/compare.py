@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from msgspec import Struct
 
-from meshkit_chaos.journal.binaries import BinaryFacts
+from meshkit_chaos.journal.binary_facts import BinaryFacts
 
 
 class Difference(Struct, frozen=True, kw_only=True):
@@ -25,17 +25,17 @@ class Difference(Struct, frozen=True, kw_only=True):
 def compare(name: str, then: BinaryFacts | None, now: BinaryFacts | None) -> Difference:
     """Return the differences between two builds of a binary. An added or removed binary also counts as a change."""
     if then is None or now is None:
-        said = "added" if then is None else "removed"
-        return Difference(name=name, then=then, now=now, changes=(said,), worse=now is None)
+        change = "added" if then is None else "removed"
+        return Difference(name=name, then=then, now=now, changes=(change,), worse=now is None)
     if then.digest == now.digest and then.digest:
         return Difference(name=name, then=then, now=now, growth=0.0)
     growth = (now.size - then.size) / then.size if then.size else None
     share = f" ({growth:+.1%})" if growth is not None else ""
     changes = [f"size {then.size} → {now.size} bytes{share}"] if then.size != now.size else ["different content, same size"]
-    for what in ("binary_class", "toolchain", "platforms", "static", "stripped"):
-        was, is_now = getattr(then, what), getattr(now, what)
+    for attribute in ("binary_class", "toolchain", "platforms", "static", "stripped"):
+        was, is_now = getattr(then, attribute), getattr(now, attribute)
         if was != is_now:
-            changes.append(f"{what.removeprefix('binary_')} {_told(was)} → {_told(is_now)}")
+            changes.append(f"{attribute.removeprefix('binary_')} {_format_value(was)} → {_format_value(is_now)}")
     changes += [f"now needs {library}" for library in now.linked if library not in then.linked]
     changes += [f"no longer needs {library}" for library in then.linked if library not in now.linked]
     if then.sbom and not now.sbom:
@@ -44,7 +44,7 @@ def compare(name: str, then: BinaryFacts | None, now: BinaryFacts | None) -> Dif
     return Difference(name=name, then=then, now=now, growth=growth, worse=worse, changes=tuple(changes))
 
 
-def _told(value: object) -> str:
+def _format_value(value: object) -> str:
     if isinstance(value, bool):
         return "yes" if value else "no"
     if isinstance(value, tuple):

@@ -11,17 +11,25 @@ from typing import Final, Literal
 
 from msgspec import Struct
 
-from meshkit_chaos.native.image import Image
-from meshkit_chaos.native.source import Malformed, NoProgram, Source, name_in, numbers, printable, take
+from meshkit_chaos.native.byte_source import (
+    ByteSource,
+    Malformed,
+    NotAProgram,
+    read_c_string,
+    read_exactly,
+    to_printable,
+    unpack_at,
+)
+from meshkit_chaos.native.executable_headers import ExecutableHeaders
 
 MAGIC: Final = b"\x7fELF"
-MOST_SEGMENTS: Final = 1024
-MOST_SECTIONS: Final = 4096
+MAX_SEGMENTS: Final = 1024
+MAX_SECTIONS: Final = 4096
 """Object files may have more, but a linked program has only a few dozen."""
-MOST_DYNAMIC: Final = 4096
-MOST_NOTES: Final = 64
-MOST_TABLE: Final = 16 * 1024 * 1024
-_LARGEST_NOTE: Final = 64 * 1024
+MAX_DYNAMIC_ENTRIES: Final = 4096
+MAX_NOTES: Final = 64
+MAX_TABLE_BYTES: Final = 16 * 1024 * 1024
+_MAX_NOTE_BYTES: Final = 64 * 1024
 _MACHINES: Final = {
     3: "x86",
     62: "x64",
@@ -47,9 +55,9 @@ class _Layout(Struct, frozen=True):
     order: str
     wide: bool
 
-    def read(self, source: Source, offset: int, *, wide: str, narrow: str, what: str) -> tuple[int, ...]:
+    def read(self, source: ByteSource, offset: int, *, wide: str, narrow: str, label: str) -> tuple[int, ...]:
         """Unpack integers at an offset, with the ``wide`` struct format for 64-bit files or else the ``narrow`` one."""
-        return numbers(source, offset, self.order + (wide if self.wide else narrow), what=what)
+        return unpack_at(source, offset, self.order + (wide if self.wide else narrow), label=label)
 
 
 class _Segment(Struct, frozen=True):
@@ -71,78 +79,93 @@ class _Section(Struct, frozen=True):
     size: int
 
 
-def read_elf(source: Source) -> Image:
+def read_elf(source: ByteSource) -> ExecutableHeaders:
     """Parse the headers of an ELF file. Raises Malformed."""
-    identity = take(source, 0, 16, what="the ELF header")
+    identity = read_exactly(source, 0, 16, label="the ELF header")
     if identity[4] not in (1, 2) or identity[5] not in (1, 2):
         raise Malformed(f"the ELF header has class {identity[4]} and byte order {identity[5]}; expected 1 or 2 for each")
     layout = _Layout("<" if identity[5] == 1 else ">", identity[4] == 2)
-    head = layout.read(source, 16, wide="HHIQQQIHHHHHH", narrow="HHIIIIIHHHHHH", what="the ELF header")
+    head = layout.read(source, 16, wide="HHIQQQIHHHHHH", narrow="HHIIIIIHHHHHH", label="the ELF header")
     kind, machine, _, entry, segments_at, sections_at, _, _, segment_size, segment_count, section_size, section_count, names = (
         head
     )
     if kind not in (_EXEC, _DYN):
-        raise NoProgram(f"the ELF file is of type {kind}, neither a program nor a shared library")
-    segments = tuple(_segments(source, layout, segments_at, segment_size, segment_count))
-    sections = tuple(_sections(source, layout, sections_at, section_size, section_count, names)) if sections_at else ()
-    dynamic, linked = _dynamic(source, layout, segments)
-    loader = _text_of(source, next((segment for segment in segments if segment.kind == _INTERP), None))
+        raise NotAProgram(f"the ELF file is of type {kind}, neither a program nor a shared library")
+    segments = tuple(_read_segments(source, layout, segments_at, segment_size, segment_count))
+    sections = tuple(_read_sections(source, layout, sections_at, section_size, section_count, names)) if sections_at else ()
+    dynamic, linked = _read_dynamic_section(source, layout, segments)
+    loader = _read_loader_path(source, next((segment for segment in segments if segment.kind == _INTERP), None))
     musl = "musl-" if "/ld-musl-" in loader else ""
     system = _SYSTEMS.get(identity[7], f"system-{identity[7]}")
     order = "" if identity[5] == 1 else "-big-endian"
-    return Image(
+    return ExecutableHeaders(
         format="elf",
         platforms=(f"{system}-{musl}{_MACHINES.get(machine, f'machine-{machine}')}{order}",),
         executable=kind == _EXEC or bool(dynamic.get(_FLAGS_1, 0) & _PIE) or bool(loader),
-        entry=_entry(entry, segments),
+        entry=_describe_entry_point(entry, segments),
         code=any(segment.kind == _LOAD and segment.flags & 1 and segment.held for segment in segments),
         sections=tuple(section.name for section in sections),
         linked=linked,
         loader=loader,
-        build_id=_build_id(source, layout, segments),
+        build_id=_read_build_id(source, layout, segments),
         stripped=not any(section.name == ".symtab" for section in sections),
         static=not linked and not loader,
-        comments=_comments(source, sections),
-        end=_end(segments, sections, sections_at + section_size * section_count, segments_at + segment_size * segment_count),
+        comments=_read_comments(source, sections),
+        end=_end_offset(
+            segments, sections, sections_at + section_size * section_count, segments_at + segment_size * segment_count
+        ),
     )
 
 
-def _segments(source: Source, layout: _Layout, at: int, size: int, count: int) -> Iterator[_Segment]:
-    if not count or count > MOST_SEGMENTS or size < (56 if layout.wide else 32):
-        raise Malformed(f"the ELF header lists {count} segments of {size} bytes, which is not plausible")
+def _read_segments(source: ByteSource, layout: _Layout, table_offset: int, entry_size: int, count: int) -> Iterator[_Segment]:
+    if not count or count > MAX_SEGMENTS or entry_size < (56 if layout.wide else 32):
+        raise Malformed(f"the ELF header lists {count} segments of {entry_size} bytes, which is not plausible")
     for number in range(count):
-        what = f"segment {number}"
+        label = f"segment {number}"
         if layout.wide:
-            kind, flags, offset, address, _, held, _, _ = numbers(
-                source, at + number * size, f"{layout.order}IIQQQQQQ", what=what
+            kind, flags, offset, address, _, file_size, _, _ = unpack_at(
+                source, table_offset + number * entry_size, f"{layout.order}IIQQQQQQ", label=label
             )
         else:
-            kind, offset, address, _, held, _, flags, _ = numbers(source, at + number * size, f"{layout.order}8I", what=what)
-        if kind in (_LOAD, _DYNAMIC, _INTERP) and offset + held > source.size:
-            raise Malformed(
-                f"{what} would end at byte {offset + held}, but the file has {source.size} bytes, so it is truncated or damaged"
+            kind, offset, address, _, file_size, _, flags, _ = unpack_at(
+                source, table_offset + number * entry_size, f"{layout.order}8I", label=label
             )
-        yield _Segment(kind, flags, offset, address, held)
+        if kind in (_LOAD, _DYNAMIC, _INTERP) and offset + file_size > source.size:
+            raise Malformed(
+                f"{label} would end at byte {offset + file_size}, but the file has {source.size} bytes, so it is truncated "
+                "or damaged"
+            )
+        yield _Segment(kind, flags, offset, address, file_size)
 
 
-def _sections(source: Source, layout: _Layout, at: int, size: int, count: int, names: int) -> Iterator[_Section]:
-    if count > MOST_SECTIONS or size != (64 if layout.wide else 40):
-        raise Malformed(f"the ELF header lists {count} sections of {size} bytes, which is not plausible")
+def _read_sections(
+    source: ByteSource, layout: _Layout, table_offset: int, entry_size: int, count: int, names_index: int
+) -> Iterator[_Section]:
+    if count > MAX_SECTIONS or entry_size != (64 if layout.wide else 40):
+        raise Malformed(f"the ELF header lists {count} sections of {entry_size} bytes, which is not plausible")
     form = f"{layout.order}IIQQQQIIQQ" if layout.wide else f"{layout.order}10I"
-    rows = [numbers(source, at + number * size, form, what=f"the header of section {number}") for number in range(count)]
-    if not rows or names >= len(rows):
+    rows = [
+        unpack_at(source, table_offset + number * entry_size, form, label=f"the header of section {number}")
+        for number in range(count)
+    ]
+    if not rows or names_index >= len(rows):
         return
-    table = take(source, rows[names][4], min(rows[names][5], MOST_TABLE), what="the names of the sections")
+    table = read_exactly(
+        source, rows[names_index][4], min(rows[names_index][5], MAX_TABLE_BYTES), label="the names of the sections"
+    )
     for row in rows:
-        name, kind, _, _, offset, held = row[:6]
-        if kind not in (0, _NOBITS) and offset + held > source.size:
+        name, kind, _, _, offset, file_size = row[:6]
+        if kind not in (0, _NOBITS) and offset + file_size > source.size:
             raise Malformed(
-                f"section {name_in(table, name)!r} would end at byte {offset + held}, but the file has {source.size} bytes"
+                f"section {read_c_string(table, name)!r} would end at byte {offset + file_size}, but the file has "
+                f"{source.size} bytes"
             )
-        yield _Section(name_in(table, name), kind, offset, held)
+        yield _Section(read_c_string(table, name), kind, offset, file_size)
 
 
-def _dynamic(source: Source, layout: _Layout, segments: tuple[_Segment, ...]) -> tuple[dict[int, int], tuple[str, ...]]:
+def _read_dynamic_section(
+    source: ByteSource, layout: _Layout, segments: tuple[_Segment, ...]
+) -> tuple[dict[int, int], tuple[str, ...]]:
     """Return the values of the ELF dynamic section by tag, and the names of the linked libraries."""
     segment = next((segment for segment in segments if segment.kind == _DYNAMIC), None)
     if segment is None:
@@ -150,8 +173,8 @@ def _dynamic(source: Source, layout: _Layout, segments: tuple[_Segment, ...]) ->
     width = 16 if layout.wide else 8
     values: dict[int, int] = {}
     needed: list[int] = []
-    for number in range(min(segment.held // width, MOST_DYNAMIC)):
-        tag, value = layout.read(source, segment.offset + number * width, wide="QQ", narrow="II", what="the dynamic section")
+    for number in range(min(segment.held // width, MAX_DYNAMIC_ENTRIES)):
+        tag, value = layout.read(source, segment.offset + number * width, wide="QQ", narrow="II", label="the dynamic section")
         if tag == 0:
             break
         if tag == _NEEDED:
@@ -159,14 +182,14 @@ def _dynamic(source: Source, layout: _Layout, segments: tuple[_Segment, ...]) ->
         values[tag] = value
     if not needed:
         return values, ()
-    at = _offset_of(values.get(_STRTAB, -1), segments)
+    at = _address_to_offset(values.get(_STRTAB, -1), segments)
     if at is None:
         raise Malformed("the names of the linked libraries are outside every segment")
-    table = take(source, at, min(values.get(_STRSZ, 0), MOST_TABLE), what="the names of the linked libraries")
-    return values, tuple(name_in(table, value) for value in needed)
+    table = read_exactly(source, at, min(values.get(_STRSZ, 0), MAX_TABLE_BYTES), label="the names of the linked libraries")
+    return values, tuple(read_c_string(table, value) for value in needed)
 
 
-def _offset_of(address: int, segments: tuple[_Segment, ...]) -> int | None:
+def _address_to_offset(address: int, segments: tuple[_Segment, ...]) -> int | None:
     """Convert a virtual address to a file offset. Return None if no loaded segment contains it."""
     for segment in segments:
         if segment.kind == _LOAD and segment.address <= address < segment.address + segment.held:
@@ -174,7 +197,7 @@ def _offset_of(address: int, segments: tuple[_Segment, ...]) -> int | None:
     return None
 
 
-def _entry(address: int, segments: tuple[_Segment, ...]) -> str:
+def _describe_entry_point(address: int, segments: tuple[_Segment, ...]) -> str:
     """Describe the entry point if it lies in an executable segment, otherwise return ""."""
     for segment in segments:
         if segment.kind == _LOAD and segment.flags & 1 and segment.address <= address < segment.address + segment.held:
@@ -182,47 +205,47 @@ def _entry(address: int, segments: tuple[_Segment, ...]) -> str:
     return ""
 
 
-def _text_of(source: Source, segment: _Segment | None) -> str:
+def _read_loader_path(source: ByteSource, segment: _Segment | None) -> str:
     """Return the path of the dynamic linker in an INTERP segment, or "" if there is no such segment."""
     if segment is None:
         return ""
-    return printable(take(source, segment.offset, min(segment.held, 4096), what="the loader's name").rstrip(b"\0"))
+    return to_printable(read_exactly(source, segment.offset, min(segment.held, 4096), label="the loader's name").rstrip(b"\0"))
 
 
-def _build_id(source: Source, layout: _Layout, segments: tuple[_Segment, ...]) -> str:
-    for segment in [segment for segment in segments if segment.kind == _NOTE][:MOST_NOTES]:
+def _read_build_id(source: ByteSource, layout: _Layout, segments: tuple[_Segment, ...]) -> str:
+    for segment in [segment for segment in segments if segment.kind == _NOTE][:MAX_NOTES]:
         if segment.offset + segment.held > source.size:
             continue
-        data = take(source, segment.offset, min(segment.held, _LARGEST_NOTE), what="a note")
-        if found := _gnu_build_id(data, layout.order):
+        data = read_exactly(source, segment.offset, min(segment.held, _MAX_NOTE_BYTES), label="a note")
+        if found := _parse_gnu_build_id(data, layout.order):
             return found
     return ""
 
 
-def _gnu_build_id(data: bytes, order: str) -> str:
+def _parse_gnu_build_id(data: bytes, order: str) -> str:
     """Return the GNU build id in the data of a note segment as hex, or "" if there is none."""
-    at = 0
-    little: Literal["little", "big"] = "little" if order == "<" else "big"
-    while at + 12 <= len(data):
-        name, held, kind = (int.from_bytes(data[at + i : at + i + 4], little) for i in (0, 4, 8))
-        start = at + 12 + (name + 3) // 4 * 4
-        if kind == _GNU_BUILD_ID and data[at + 12 : at + 16] == b"GNU\0" and name == 4:
-            return data[start : start + min(held, 64)].hex()
-        at = start + (held + 3) // 4 * 4
+    offset = 0
+    byte_order: Literal["little", "big"] = "little" if order == "<" else "big"
+    while offset + 12 <= len(data):
+        name, size, kind = (int.from_bytes(data[offset + i : offset + i + 4], byte_order) for i in (0, 4, 8))
+        start = offset + 12 + (name + 3) // 4 * 4
+        if kind == _GNU_BUILD_ID and data[offset + 12 : offset + 16] == b"GNU\0" and name == 4:
+            return data[start : start + min(size, 64)].hex()
+        offset = start + (size + 3) // 4 * 4
     return ""
 
 
-def _comments(source: Source, sections: tuple[_Section, ...]) -> tuple[str, ...]:
+def _read_comments(source: ByteSource, sections: tuple[_Section, ...]) -> tuple[str, ...]:
     """Return the distinct compiler identifications in the ``.comment`` section."""
     section = next((section for section in sections if section.name == ".comment" and section.kind != _NOBITS), None)
     if section is None:
         return ()
-    data = take(source, section.offset, min(section.size, 64 * 1024), what="the section .comment")
-    return tuple(dict.fromkeys(printable(text) for text in data.split(b"\0") if text))[:20]
+    data = read_exactly(source, section.offset, min(section.size, 64 * 1024), label="the section .comment")
+    return tuple(dict.fromkeys(to_printable(text) for text in data.split(b"\0") if text))[:20]
 
 
-def _end(segments: tuple[_Segment, ...], sections: tuple[_Section, ...], *tables: int) -> int:
+def _end_offset(segments: tuple[_Segment, ...], sections: tuple[_Section, ...], *table_ends: int) -> int:
     """Return the offset just after the last byte that the ELF headers account for."""
     ends = [segment.offset + segment.held for segment in segments if segment.kind == _LOAD]
     ends += [section.offset + section.size for section in sections if section.kind not in (0, _NOBITS)]
-    return max((*ends, *tables))
+    return max((*ends, *table_ends))

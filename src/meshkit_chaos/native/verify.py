@@ -17,16 +17,16 @@ from typing import Final
 import msgspec
 
 from meshkit_chaos.errors import ChaosError
-from meshkit_chaos.journal.binaries import BinaryFacts
-from meshkit_chaos.native.beside import runtime_beside
+from meshkit_chaos.journal.binary_facts import BinaryFacts
+from meshkit_chaos.native.byte_source import ByteSource, Malformed
 from meshkit_chaos.native.classify import classify
+from meshkit_chaos.native.dotnet_runtime_files import describe_runtime_files
 from meshkit_chaos.native.pe import read_pe
-from meshkit_chaos.native.source import Malformed, Source
-from meshkit_chaos.scenario.environment import Demand
+from meshkit_chaos.scenario.environment import NativeRequirement
 
-MOST_BYTES: Final = 4 * 1024**3
+MAX_FILE_BYTES: Final = 4 * 1024**3
 """A larger file is not a program and would take too long to scan. A sparse file can claim any size."""
-_MOST_BESIDE: Final = 20_000
+_MAX_SIBLING_FILES: Final = 20_000
 _ARCHITECTURES: Final = {"x86_64": "x64", "amd64": "x64", "aarch64": "arm64", "armv7l": "arm", "i686": "x86", "i386": "x86"}
 _SYSTEMS: Final = {"Linux": "linux", "Darwin": "osx", "Windows": "win"}
 
@@ -38,7 +38,7 @@ class NotReadable(ChaosError):
     who = "operator"
 
 
-class OpenFile:
+class FileSource:
     """A byte source that reads through a file descriptor, so renames do not affect it. Its size is fixed at creation."""
 
     def __init__(self, descriptor: int) -> None:
@@ -53,7 +53,7 @@ class OpenFile:
         return os.pread(self._descriptor, count, offset)
 
 
-def open_regular(path: Path) -> int:
+def open_regular_file(path: Path) -> int:
     """Open a regular file of plausible size, and return its descriptor. Raises NotReadable.
 
     This never blocks on a pipe or a device.
@@ -62,32 +62,32 @@ def open_regular(path: Path) -> int:
         descriptor = os.open(path, os.O_RDONLY | os.O_NONBLOCK | os.O_CLOEXEC)
     except OSError as error:
         raise NotReadable(f"{path} cannot be read: {error.strerror}", hint="check the path") from error
-    found = os.fstat(descriptor)
-    if not stat.S_ISREG(found.st_mode) or found.st_size > MOST_BYTES:
+    status = os.fstat(descriptor)
+    if not stat.S_ISREG(status.st_mode) or status.st_size > MAX_FILE_BYTES:
         os.close(descriptor)
-        wrong = (
+        problem = (
             "not a regular file"
-            if not stat.S_ISREG(found.st_mode)
-            else f"{found.st_size} bytes long, which is not plausible for a program"
+            if not stat.S_ISREG(status.st_mode)
+            else f"{status.st_size} bytes long, which is not plausible for a program"
         )
-        raise NotReadable(f"{path} is {wrong}", hint="pass the path of the executable itself")
+        raise NotReadable(f"{path} is {problem}", hint="pass the path of the executable itself")
     return descriptor
 
 
 def verify(path: Path, *, sbom: Path | None = None) -> BinaryFacts:
     """Classify the binary at a path, and note any .NET runtime files next to it. Raises NotReadable."""
-    descriptor = open_regular(path)
+    descriptor = open_regular_file(path)
     try:
         facts = examine(descriptor, path=str(path))
     finally:
         os.close(descriptor)
-    bill = digest_of(sbom) if sbom is not None else ""
-    return msgspec.structs.replace(facts, evidence=(*facts.evidence, *_beside(path)), sbom=bill)
+    sbom_hash = digest_of(sbom) if sbom is not None else ""
+    return msgspec.structs.replace(facts, evidence=(*facts.evidence, *_describe_sibling_files(path)), sbom=sbom_hash)
 
 
 def examine(descriptor: int, *, path: str) -> BinaryFacts:
     """Classify the file behind an open descriptor. A read error gives the class ``damaged``."""
-    source = OpenFile(descriptor)
+    source = FileSource(descriptor)
     try:
         return classify(source, path=path)
     except (Malformed, OSError) as error:  # OSError: the disk or network failed mid-read
@@ -98,29 +98,29 @@ def examine(descriptor: int, *, path: str) -> BinaryFacts:
 
 def digest_of(path: Path) -> str:
     """Return the SHA-256 of a file. Raises NotReadable."""
-    descriptor = open_regular(path)
+    descriptor = open_regular_file(path)
     with os.fdopen(descriptor, "rb") as file:
         return hashlib.file_digest(file, "sha256").hexdigest()
 
 
-def _beside(path: Path) -> tuple[str, ...]:
+def _describe_sibling_files(path: Path) -> tuple[str, ...]:
     """Describe the .NET runtime files in a binary's directory, after following symbolic links."""
     real = path.resolve()
     try:
         with os.scandir(real.parent) as entries:
-            names = [entry.name for _, entry in zip(range(_MOST_BESIDE), entries, strict=False)]
+            names = [entry.name for _, entry in zip(range(_MAX_SIBLING_FILES), entries, strict=False)]
     except OSError:
         return ()
-    return runtime_beside(real.name, names, is_assembly=lambda name: _is_assembly(real.parent / name))
+    return describe_runtime_files(real.name, names, is_assembly=lambda name: _is_dotnet_assembly(real.parent / name))
 
 
-def _is_assembly(path: Path) -> bool:
+def _is_dotnet_assembly(path: Path) -> bool:
     try:
-        descriptor = open_regular(path)
+        descriptor = open_regular_file(path)
     except NotReadable:
         return False
     try:
-        source: Source = OpenFile(descriptor)
+        source: ByteSource = FileSource(descriptor)
         return source.read(0, 2) == b"MZ" and read_pe(source).managed
     except (Malformed, OSError):
         return False
@@ -136,33 +136,35 @@ def host_platform() -> str:
     return f"{system}-{musl}{_ARCHITECTURES.get(platform.machine().lower(), platform.machine().lower())}"
 
 
-def objections(facts: BinaryFacts, *, demand: Demand, wanted: str = "", digest: str = "") -> tuple[str, ...]:
+def find_violations(
+    facts: BinaryFacts, *, requirement: NativeRequirement, runtime: str = "", digest: str = ""
+) -> tuple[str, ...]:
     """Return the reasons why a binary does not meet its requirements. Empty if it meets them.
 
     ``runtime`` is the expected runtime identifier, and ``digest`` the expected SHA-256. The digest is always checked. The
     platform is not checked if the requirement is ``any``.
     """
-    return tuple(_objections(facts, demand=demand, wanted=wanted, digest=digest))
+    return tuple(_iter_violations(facts, requirement=requirement, runtime=runtime, digest=digest))
 
 
-def _objections(facts: BinaryFacts, *, demand: Demand, wanted: str, digest: str) -> Iterator[str]:
+def _iter_violations(facts: BinaryFacts, *, requirement: NativeRequirement, runtime: str, digest: str) -> Iterator[str]:
     """Yield each way in which a binary fails the required digest, class or platform."""
     if not facts.digest:
         yield "it could not be read completely"
     if digest and facts.digest != digest:
         yield f"its SHA-256 is {facts.digest or 'unknown'}, expected {digest}"
-    if demand == "any":
+    if requirement == "any":
         return
-    accepted = ("native",) if demand == "required" else ("native", "embeds-interpreter")
+    accepted = ("native",) if requirement == "required" else ("native", "embeds-interpreter")
     if facts.binary_class not in accepted:
         yield from facts.refusals or (f"it is of class {facts.binary_class}",)
         return
     if not facts.executable:
         yield "it is a shared library, not a program"
-    if wanted and not any(_fits(found, wanted, static=facts.static) for found in facts.platforms):
-        yield f"it is for {', '.join(facts.platforms) or 'no known platform'}, expected {wanted}"
+    if runtime and not any(_platform_matches(found, runtime, static=facts.static) for found in facts.platforms):
+        yield f"it is for {', '.join(facts.platforms) or 'no known platform'}, expected {runtime}"
 
 
-def _fits(found: str, wanted: str, *, static: bool) -> bool:
+def _platform_matches(actual: str, expected: str, *, static: bool) -> bool:
     """Return whether a binary's platform fits the expected one. A static binary fits both glibc and musl Linux."""
-    return found == wanted or (static and found.replace("-musl", "") == wanted.replace("-musl", ""))
+    return actual == expected or (static and actual.replace("-musl", "") == expected.replace("-musl", ""))

@@ -11,18 +11,18 @@ from collections.abc import Sequence
 from typing import Final
 
 PREFIX_LENGTH: Final = 24
-MOST: Final = 250
+MAX_MEMBERS: Final = 250
 
 
-def addresses(marker: str, names: Sequence[str]) -> dict[str, str]:
+def assign_addresses(marker: str, names: Sequence[str]) -> dict[str, str]:
     """Assign an IPv4 address to each name, in order. Raises ValueError if the subnet is too small."""
-    if len(names) > MOST:
-        raise ValueError(f"an isolated network supports at most {MOST} members, but there are {len(names)}")
+    if len(names) > MAX_MEMBERS:
+        raise ValueError(f"an isolated network supports at most {MAX_MEMBERS} members, but there are {len(names)}")
     first, second = hashlib.blake2s(marker.encode(), digest_size=2).digest()
     return {name: f"10.{first}.{second}.{number}" for number, name in enumerate(names, start=1)}
 
 
-def packed(address: str) -> bytes:
+def pack_address(address: str) -> bytes:
     """Convert a dotted IPv4 address to its four bytes."""
     return bytes(int(part) for part in address.split("."))
 

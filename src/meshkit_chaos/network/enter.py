@@ -17,30 +17,30 @@ _MS_REC_PRIVATE = 0x4000 | 0x40000
 _MS_BIND = 0x1000
 
 
-def _checked(result: int, what: str) -> None:
+def _raise_on_error(result: int, call: str) -> None:
     """Raise OSError from ``errno`` if a C library call returned a non-zero result."""
     if result != 0:
         number = ctypes.get_errno()
-        raise OSError(number, f"{what}: {os.strerror(number)}")
+        raise OSError(number, f"{call}: {os.strerror(number)}")
 
 
-def main(report: int, namespaces: list[int], hosts: str, user: str, words: list[str]) -> None:
+def main(report: int, namespaces: list[int], hosts: str, user: str, command: list[str]) -> None:
     """Enter these namespaces, switch to ``user`` (``UID:GID:GROUP,…``, or empty for no change), and exec ``command``."""
     os.set_inheritable(report, False)
     libc = ctypes.CDLL(None, use_errno=True)
     for descriptor in namespaces:
-        _checked(libc.setns(descriptor, 0), "setns")
+        _raise_on_error(libc.setns(descriptor, 0), "setns")
         os.close(descriptor)
     if hosts:
-        _checked(libc.unshare(_CLONE_NEWNS), "unshare")
-        _checked(libc.mount(None, b"/", None, _MS_REC_PRIVATE, None), "mount")
-        _checked(libc.mount(hosts.encode(), b"/etc/hosts", None, _MS_BIND, None), "mount")
+        _raise_on_error(libc.unshare(_CLONE_NEWNS), "unshare")
+        _raise_on_error(libc.mount(None, b"/", None, _MS_REC_PRIVATE, None), "mount")
+        _raise_on_error(libc.mount(hosts.encode(), b"/etc/hosts", None, _MS_BIND, None), "mount")
     if user:
         uid, gid, groups = user.split(":")
         os.setgroups([int(group) for group in groups.split(",")])
         os.setresgid(int(gid), int(gid), int(gid))
         os.setresuid(int(uid), int(uid), int(uid))
-    program, *argv = words
+    program, *argv = command
     os.execvp(program, argv)  # noqa: S606  # the user's own command, run without a shell
 
 

@@ -16,12 +16,12 @@ from typing import Any
 import httpcore2
 import httpx2
 
-from meshkit_chaos.network.lab import Streams
+from meshkit_chaos.network.isolated_network import Streams
 
 Connect = Callable[[str, int], Awaitable[Streams]]
 
 
-def door_pool(connect: Connect, *, tls: ssl.SSLContext, limits: httpx2.Limits) -> httpcore2.AsyncConnectionPool:
+def build_connection_pool(connect: Connect, *, tls: ssl.SSLContext, limits: httpx2.Limits) -> httpcore2.AsyncConnectionPool:
     """Create an HTTP connection pool that opens its TCP connections with ``connect``."""
     return httpcore2.AsyncConnectionPool(
         ssl_context=tls,
@@ -96,11 +96,11 @@ class _Stream(httpcore2.AsyncNetworkStream):
             case "socket":
                 return socket
             case "is_readable":  # between requests, this means that the peer closed it
-                return self._reader.at_eof() or socket is None or _readable(socket)
+                return self._reader.at_eof() or socket is None or _is_readable(socket)
         return None
 
 
-def _readable(socket: Any) -> bool:
+def _is_readable(socket: Any) -> bool:
     """Return whether a socket has data or was closed. This uses ``poll``, as ``select`` fails for descriptors above 1023."""
     poll = select.poll()
     poll.register(socket, select.POLLIN)
@@ -108,12 +108,14 @@ def _readable(socket: Any) -> bool:
 
 
 @asynccontextmanager
-async def _as_http_errors(within: float | None, late: type[Exception], failed: type[Exception]) -> AsyncIterator[None]:
+async def _as_http_errors(
+    within: float | None, timeout_error: type[Exception], io_error: type[Exception]
+) -> AsyncIterator[None]:
     """Apply a timeout to the block, and translate timeouts and OSError into the given httpcore exceptions."""
     try:
         async with asyncio.timeout(within):
             yield
     except TimeoutError as error:
-        raise late(str(error) or "timed out") from error
+        raise timeout_error(str(error) or "timed out") from error
     except OSError as error:
-        raise failed(error.strerror or str(error)) from error
+        raise io_error(error.strerror or str(error)) from error

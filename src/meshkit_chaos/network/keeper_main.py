@@ -23,28 +23,28 @@ from typing import Final, Literal
 
 from meshkit_chaos.clock import Clock, SystemClock
 from meshkit_chaos.faults import PacketCounts, Shape, Unshape
-from meshkit_chaos.network import messages as say
-from meshkit_chaos.network.keeper import Keeper, Shaper
-from meshkit_chaos.network.kernel import (
+from meshkit_chaos.json_codec import decode, encode
+from meshkit_chaos.network import control_messages as say
+from meshkit_chaos.network.control_server import ControlServer, Shaper
+from meshkit_chaos.network.namespaces import create_endpoints
+from meshkit_chaos.network.netem import NetemShaper, create_bridged_namespaces, has_netem
+from meshkit_chaos.network.switch import Switch
+from meshkit_chaos.network.syscalls import (
     CLONE_NEWNET,
     OWN_NETWORK,
     OWN_USER,
     TUN,
-    be_punctual,
-    become_own_administrator,
-    leave_for_new,
+    enter_new_user_namespace,
+    minimise_timer_slack,
+    unshare_namespace,
 )
-from meshkit_chaos.network.namespaces import make_places
-from meshkit_chaos.network.netem import NetemShaper, has_netem, make_bridged_places
-from meshkit_chaos.network.switch import Switch
-from meshkit_chaos.slo.codec import decode, encode
 
-_BEFORE_OTHERS: Final = -10
+_NICENESS: Final = -10
 _NOT_PERMITTED: Final = frozenset({errno.EPERM, errno.EACCES})
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class _Built:
+class _RunningNetwork:
     """An isolated network that is up. ``serve`` runs forever, given the control descriptor and its request handler."""
 
     backend: Literal["userspace", "netem"]
@@ -53,7 +53,7 @@ class _Built:
     serve: Callable[[int, Callable[[], None]], None]
 
 
-class _Userspace:
+class _UserspaceShaper:
     """A ``Shaper`` that applies link policies in the userspace switch."""
 
     def __init__(self, switch: Switch, clock: Clock) -> None:
@@ -63,66 +63,66 @@ class _Userspace:
     def change(self, call: Shape | Unshape) -> None:
         self._switch.fabric.change(call, self._clock.monotonic_ns())
 
-    def in_force(self) -> dict[str, dict[str, PacketCounts]]:
-        return self._switch.fabric.in_force(self._clock.monotonic_ns())
+    def layer_counts(self) -> dict[str, dict[str, PacketCounts]]:
+        return self._switch.fabric.layer_counts(self._clock.monotonic_ns())
 
 
-def _build(settings: say.LabSettings, clock: Clock, *, home: int) -> _Built:
+def _create_network(settings: say.LabSettings, clock: Clock, *, home: int) -> _RunningNetwork:
     """Create the network with the configured backend. Raises OSError.
 
     ``auto`` uses the userspace switch, and falls back to netem only if TUN devices are unavailable.
     """
     if settings.backend != "netem":
         try:
-            return _with_switch(settings, clock, home=home)
+            return _create_switch_network(settings, clock, home=home)
         except OSError as error:
             if settings.backend != "auto" or error.filename != str(TUN) or not has_netem():
                 raise
     elif not has_netem():
         raise OSError(errno.ENOSYS, "this kernel has no netem (the module sch_netem)")
-    return _with_netem(settings, clock, home=home)
+    return _create_netem_network(settings, clock, home=home)
 
 
-def _with_switch(settings: say.LabSettings, clock: Clock, *, home: int) -> _Built:
-    places = make_places(settings.addresses, mtu=settings.mtu, home=home)
-    wires = {name: place.wire for name, place in places.items()}
-    switch = Switch(settings.addresses, wires, clock, ports=settings.ports)
-    return _Built(
+def _create_switch_network(settings: say.LabSettings, clock: Clock, *, home: int) -> _RunningNetwork:
+    endpoints = create_endpoints(settings.addresses, mtu=settings.mtu, home=home)
+    tun_fds = {name: endpoint.tun_fd for name, endpoint in endpoints.items()}
+    switch = Switch(settings.addresses, tun_fds, clock, ports=settings.ports)
+    return _RunningNetwork(
         backend="userspace",
-        namespaces={name: place.namespace for name, place in places.items()},
-        shaper=_Userspace(switch, clock),
+        namespaces={name: endpoint.namespace for name, endpoint in endpoints.items()},
+        shaper=_UserspaceShaper(switch, clock),
         serve=switch.serve,
     )
 
 
-def _with_netem(settings: say.LabSettings, clock: Clock, *, home: int) -> _Built:
-    namespaces = make_bridged_places(settings.addresses, mtu=settings.mtu, home=home)
+def _create_netem_network(settings: say.LabSettings, clock: Clock, *, home: int) -> _RunningNetwork:
+    namespaces = create_bridged_namespaces(settings.addresses, mtu=settings.mtu, home=home)
     shaper = NetemShaper(settings.addresses, clock)
 
     def serve(control: int, on_control: Callable[[], None]) -> None:
         while True:
-            at = shaper.next_at()
+            at = shaper.next_expiry()
             timeout = None if at is None else max(0, at - clock.monotonic_ns()) / 1e9
-            asked, _, _ = select.select([control], [], [], timeout)
+            readable, _, _ = select.select([control], [], [], timeout)
             shaper.expire()
-            if asked:
+            if readable:
                 on_control()
 
-    return _Built(backend="netem", namespaces=namespaces, shaper=shaper, serve=serve)
+    return _RunningNetwork(backend="netem", namespaces=namespaces, shaper=shaper, serve=serve)
 
 
-def leave_the_machine() -> bool:
+def unshare_network() -> bool:
     """Move this process into a new network namespace, and return whether that required a user namespace.
 
     Raises OSError if the kernel allows neither way.
     """
     try:
-        leave_for_new(CLONE_NEWNET)
+        unshare_namespace(CLONE_NEWNET)
     except OSError as error:
         if error.errno not in _NOT_PERMITTED:
             raise
-        become_own_administrator()
-        leave_for_new(CLONE_NEWNET)
+        enter_new_user_namespace()
+        unshare_namespace(CLONE_NEWNET)
         return True
     return False
 
@@ -150,10 +150,10 @@ def main() -> int:
     settings = decode(sys.argv[1], say.LabSettings)
     clock = SystemClock()
     try:
-        user = leave_the_machine()
+        user = unshare_network()
         home = os.open(OWN_NETWORK, os.O_RDONLY | os.O_CLOEXEC)
-        built = _build(settings, clock, home=home)
-        keeper = Keeper(
+        built = _create_network(settings, clock, home=home)
+        keeper = ControlServer(
             Path(settings.folder) / say.SOCKET,
             namespaces=built.namespaces,
             home=home,
@@ -161,23 +161,23 @@ def main() -> int:
             shaper=built.shaper,
         )
     except (OSError, ImportError) as error:
-        _tell(say.SwitchRefused(reason=str(error), hint=hint_for(error)))
+        _print_reply(say.ErrorReply(reason=str(error), hint=hint_for(error)))
         return 1
     if settings.tied:
-        _end_with_standard_input(Path(settings.folder))
-    be_punctual()
+        _exit_when_stdin_closes(Path(settings.folder))
+    minimise_timer_slack()
     with contextlib.suppress(PermissionError):  # best effort: a busy CPU would delay packets
-        os.setpriority(os.PRIO_PROCESS, 0, _BEFORE_OTHERS)
+        os.setpriority(os.PRIO_PROCESS, 0, _NICENESS)
     if built.backend == "userspace":
         gc.collect()
         gc.freeze()
         gc.disable()  # the switch creates no cycles, and collections would delay packets
-    _tell(say.SwitchReady(backend=built.backend, user=user))
-    built.serve(keeper.fileno(), keeper.answer_all)
+    _print_reply(say.SwitchReady(backend=built.backend, user=user))
+    built.serve(keeper.fileno(), keeper.handle_pending)
     return 0
 
 
-def _end_with_standard_input(folder: Path) -> None:
+def _exit_when_stdin_closes(folder: Path) -> None:
     """Start a thread that removes ``folder`` and exits this process when stdin is closed.
 
     Only the parent knows of this network, and it holds the other end of stdin, so nothing is left behind when it dies.
@@ -193,7 +193,7 @@ def _end_with_standard_input(folder: Path) -> None:
     threading.Thread(target=wait, daemon=True).start()
 
 
-def _tell(reply: say.Reply) -> None:
+def _print_reply(reply: say.Reply) -> None:
     sys.stdout.buffer.write(encode(reply) + b"\n")
     sys.stdout.buffer.flush()
 

@@ -15,51 +15,51 @@ from pathlib import Path
 from typing import Final
 
 from meshkit_chaos.network.addresses import PREFIX_LENGTH
-from meshkit_chaos.network.kernel import CLONE_NEWNET, OWN_NETWORK, enter, leave_for_new, open_tun
+from meshkit_chaos.network.syscalls import CLONE_NEWNET, OWN_NETWORK, enter_namespace, open_tun, unshare_namespace
 
 DEVICE: Final = "mesh0"
 _LOWEST_PORT: Final = Path("/proc/sys/net/ipv4/ip_unprivileged_port_start")
-_QUEUE: Final = 1000
-MANY: Final = "224.0.0.0/4"
+_TX_QUEUE_LENGTH: Final = 1000
+MULTICAST_SUBNET: Final = "224.0.0.0/4"
 
 
 @dataclass(frozen=True, slots=True)
-class MemberEnd:
+class MemberEndpoint:
     """The descriptors of a member's network namespace and of the switch's side of its TUN device."""
 
     namespace: int
-    wire: int
+    tun_fd: int
 
 
 @contextmanager
-def inside(namespace: int, *, home: int) -> Iterator[None]:
+def in_namespace(namespace: int, *, home: int) -> Iterator[None]:
     """Run the block in a network namespace, then return the thread to ``home``. Sockets opened there stay there."""
-    enter(namespace, CLONE_NEWNET)
+    enter_namespace(namespace, CLONE_NEWNET)
     try:
         yield
     finally:
-        enter(home, CLONE_NEWNET)
+        enter_namespace(home, CLONE_NEWNET)
 
 
-def make_places(addresses: Mapping[str, str], *, mtu: int, home: int) -> dict[str, MemberEnd]:
+def create_endpoints(addresses: Mapping[str, str], *, mtu: int, home: int) -> dict[str, MemberEndpoint]:
     """Create a namespace with a TUN device and an address for each member.
 
     Raises OSError, in which case anything already created disappears with this process.
     """
-    return {name: _make_place(address, mtu=mtu, home=home) for name, address in addresses.items()}
+    return {name: _create_endpoint(address, mtu=mtu, home=home) for name, address in addresses.items()}
 
 
-def _make_place(address: str, *, mtu: int, home: int) -> MemberEnd:
+def _create_endpoint(address: str, *, mtu: int, home: int) -> MemberEndpoint:
     """Create one network namespace with a configured TUN device, and return the thread to the namespace ``home``."""
-    leave_for_new(CLONE_NEWNET)
+    unshare_namespace(CLONE_NEWNET)
     try:
         namespace = os.open(OWN_NETWORK, os.O_RDONLY | os.O_CLOEXEC)
-        wire = open_tun(DEVICE)
-        _set_up(address, mtu)
+        tun_fd = open_tun(DEVICE)
+        _configure_interfaces(address, mtu)
         allow_low_ports()
     finally:
-        enter(home, CLONE_NEWNET)
-    return MemberEnd(namespace, wire)
+        enter_namespace(home, CLONE_NEWNET)
+    return MemberEndpoint(namespace, tun_fd)
 
 
 def allow_low_ports() -> None:
@@ -68,7 +68,7 @@ def allow_low_ports() -> None:
         _LOWEST_PORT.write_text("0", encoding="ascii")
 
 
-def _set_up(address: str, mtu: int) -> None:
+def _configure_interfaces(address: str, mtu: int) -> None:
     """Bring up loopback and the TUN device, and route only the subnet and multicast to the device."""
     from pyroute2 import IPRoute  # noqa: PLC0415  # an optional extra
     from pyroute2.netlink.exceptions import NetlinkError  # noqa: PLC0415  # as above
@@ -78,8 +78,8 @@ def _set_up(address: str, mtu: int) -> None:
             (loopback,) = netlink.link_lookup(ifname="lo")
             (device,) = netlink.link_lookup(ifname=DEVICE)
             netlink.link("set", index=loopback, state="up")
-            netlink.link("set", index=device, mtu=mtu, txqlen=_QUEUE, state="up")
+            netlink.link("set", index=device, mtu=mtu, txqlen=_TX_QUEUE_LENGTH, state="up")
             netlink.addr("add", index=device, address=address, prefixlen=PREFIX_LENGTH)
-            netlink.route("add", dst=MANY, oif=device)
+            netlink.route("add", dst=MULTICAST_SUBNET, oif=device)
     except NetlinkError as error:
         raise OSError(error.code, f"netlink: {error}") from error

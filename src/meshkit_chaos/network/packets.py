@@ -12,8 +12,8 @@ from meshkit_chaos.faults import Packets
 _TCP: Final = 6
 _UDP: Final = 17
 _DNS_PORT: Final = (53).to_bytes(2, "big")
-_SHORTEST: Final = 20
-Ends = tuple[bytes, bytes]
+_MIN_HEADER_BYTES: Final = 20
+PortPair = tuple[bytes, bytes]
 """A source port and a destination port, as they appear in a packet."""
 NO_PORTS: Final = b"", b""
 _FRAGMENT_OFFSET: Final = 0x1FFF
@@ -21,32 +21,34 @@ _FRAGMENT_OFFSET: Final = 0x1FFF
 
 def destination(packet: bytes) -> bytes:
     """Return the destination address of an IPv4 packet, or empty bytes if it has none."""
-    return packet[16:20] if len(packet) >= _SHORTEST and packet[0] >> 4 == 4 else b""
+    return packet[16:20] if len(packet) >= _MIN_HEADER_BYTES and packet[0] >> 4 == 4 else b""
 
 
-def goes_to_many(address: bytes) -> bool:
+def is_multicast_or_broadcast(address: bytes) -> bool:
     return 224 <= address[0] <= 239 or address[3] == 255
 
 
-def applies(only: Packets, packet: bytes, ports: Ends = NO_PORTS) -> bool:
+def matches_selector(selector: Packets, packet: bytes, ports: PortPair = NO_PORTS) -> bool:
     """Return whether a packet matches a policy's selector. Only the first fragment of a datagram has ports."""
-    if only == "all":
+    if selector == "all":
         return True
     if not destination(packet):
         return False
     protocol = packet[9]
-    match only:
+    match selector:
         case "tcp":
             return protocol == _TCP
         case "udp":
             return protocol == _UDP
         case "dns":
-            return protocol in {_TCP, _UDP} and _DNS_PORT in _ends(packet)
+            return protocol in {_TCP, _UDP} and _DNS_PORT in _packet_ports(packet)
         case "port":
-            return protocol in {_TCP, _UDP} and any(port == end for port, end in zip(ports, _ends(packet), strict=True) if port)
+            return protocol in {_TCP, _UDP} and any(
+                port == end for port, end in zip(ports, _packet_ports(packet), strict=True) if port
+            )
 
 
-def _ends(packet: bytes) -> Ends:
+def _packet_ports(packet: bytes) -> PortPair:
     """Return a packet's source and destination ports, or empty bytes for a later fragment."""
     if int.from_bytes(packet[6:8], "big") & _FRAGMENT_OFFSET:
         return NO_PORTS

@@ -22,7 +22,7 @@ from meshkit_chaos.network.response_parser import BodyTooLarge, BrokenResponse, 
 
 _RECEIVE_BUFFER: Final = 256 * 1024
 _DEFAULT_PORTS: Final = {"http": 80, "https": 443}
-_LAST_PORT: Final = 65535
+_MAX_PORT: Final = 65535
 _SKIPPED_AFTER_UNUSUAL: Final = 20
 """This many requests go straight to the general client, so a target that always redirects is rarely queried twice."""
 
@@ -60,14 +60,14 @@ class RepeatedGet:
 
         Raises httpx2.ConnectError, BrokenResponse or BodyTooLarge.
         """
-        target = _target(url)
+        target = _parse_target(url)
         if target is None or self._skip.get(url):
             self._skip[url] = max(0, self._skip.get(url, 0) - 1)
             return None
         request = target.request_start + "".join(f"{name}: {value}\r\n" for name, value in headers.items()).encode() + b"\r\n"
         while True:
             kept = self._idle.pop(url, None)
-            connection, parser = kept or await self._open(target), ResponseParser(largest=largest)
+            connection, parser = kept or await self._open_connection(target), ResponseParser(largest=largest)
             try:
                 await connection.exchange(request, parser)
             except UnusualResponse:
@@ -87,7 +87,7 @@ class RepeatedGet:
                 self._idle.popitem()[1].close()
             await asyncio.sleep(0)  # a transport releases its socket in the next turn of the loop
 
-    async def _open(self, target: _Target) -> _Connection:
+    async def _open_connection(self, target: _Target) -> _Connection:
         try:
             _, writer = await self._connect(target.host, target.port)
             try:
@@ -168,14 +168,14 @@ class _Connection(asyncio.BufferedProtocol):
 
 
 @lru_cache(maxsize=1024)
-def _target(url: str) -> _Target | None:
+def _parse_target(url: str) -> _Target | None:
     """Parse a URL into a request target, or return None if it is invalid or needs the general client."""
     try:
         parsed = httpx2.URL(url)
     except httpx2.InvalidURL:
         return None
     port = parsed.port or _DEFAULT_PORTS.get(parsed.scheme, 0)
-    if parsed.scheme not in _DEFAULT_PORTS or not parsed.host or parsed.userinfo or not 0 < port <= _LAST_PORT:
+    if parsed.scheme not in _DEFAULT_PORTS or not parsed.host or parsed.userinfo or not 0 < port <= _MAX_PORT:
         return None
     agent = f"meshkit-chaos/{__version__}".encode()
     start = b"GET %s HTTP/1.1\r\nHost: %s\r\nUser-Agent: %s\r\n" % (parsed.raw_path, parsed.netloc, agent)

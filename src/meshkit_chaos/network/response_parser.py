@@ -15,7 +15,7 @@ _CRLF: Final = b"\r\n"
 _HEAD_END: Final = re.compile(rb"\n\r?\n")
 _HEAD: Final = re.compile(rb"HTTP/1\.([01]) 200(?: [ -~]*+)?\r\n((?:[\w!#$%&'*+.^`|~-]++:[\t -~]*+\r\n)*+)\r\n")
 _CHUNK_LINE: Final = re.compile(rb"([0-9a-fA-F]{1,16}+)[ \t]*+(?:;[^\r\n]*+)?\r\n")
-_SINGLE: Final = frozenset({"content-length", "transfer-encoding", "content-encoding", "content-type", "connection"})
+_UNIQUE_HEADERS: Final = frozenset({"content-length", "transfer-encoding", "content-encoding", "content-type", "connection"})
 
 
 class UnusualResponse(Exception):
@@ -45,7 +45,7 @@ class ResponseParser:
         self._pieces: list[bytes | memoryview] = []
         self._left = 0
         """How many bytes of the body, or of the current chunk, have not arrived."""
-        self._step = self._head
+        self._step = self._parse_head
 
     @property
     def body(self) -> bytes:
@@ -57,7 +57,7 @@ class ResponseParser:
         data, self._unread = self._unread + data, b""
         return self._step(data)
 
-    def _head(self, data: bytes) -> bool:
+    def _parse_head(self, data: bytes) -> bool:
         """Parse the status line and headers, continue with the body, and return whether the response is complete."""
         end = _HEAD_END.search(data, 0, _LONGEST_HEAD)
         if end is None and len(data) < _LONGEST_HEAD and b"HTTP/".startswith(data[:5]):
@@ -68,68 +68,68 @@ class ResponseParser:
             raise UnusualResponse
         for line in head[2].decode().splitlines():
             name, _, value = line.lower().partition(":")
-            if name in self.headers and name in _SINGLE:
+            if name in self.headers and name in _UNIQUE_HEADERS:
                 raise UnusualResponse
             self.headers[name] = value.strip()
         self.reusable = head[1] == b"1" and "close" not in self.headers.get("connection", "")
         length, coding = self.headers.get("content-length"), self.headers.get("transfer-encoding")
         if coding == "chunked" and length is None:
-            self._step = self._chunks
+            self._step = self._parse_chunks
         elif coding is None and length is not None and re.fullmatch(r"[0-9]{1,18}", length):
-            self._left, self._step = int(length), self._fixed_body
+            self._left, self._step = int(length), self._parse_fixed_body
             if self._left > self._largest:
                 raise BodyTooLarge
         else:
             raise UnusualResponse
         return self._step(data[head.end() :])
 
-    def _fixed_body(self, data: bytes) -> bool:
+    def _parse_fixed_body(self, data: bytes) -> bool:
         """Consume bytes of a body with a Content-Length, and return whether it is complete."""
         self._pieces.append(data[: self._left])
         self._left -= len(data)
         self.reusable &= self._left >= 0  # extra bytes would be mistaken for the next response
         return self._left <= 0
 
-    def _chunks(self, data: bytes) -> bool:
+    def _parse_chunks(self, data: bytes) -> bool:
         """Consume chunks of a chunked body, and return whether the response is complete.
 
         Go's server sends a page in dozens of chunks, so this loop is kept short.
         """
-        place, pieces, match, view = 0, self._pieces, _CHUNK_LINE.match, memoryview(data)
-        while line := match(data, place):
+        position, pieces, match, view = 0, self._pieces, _CHUNK_LINE.match, memoryview(data)
+        while line := match(data, position):
             start, size = line.end(), int(line[1], 16)
             self._size += size
             if self._size > self._largest:
                 raise BodyTooLarge
             if not size:
-                self._step = self._trailers
-                return self._trailers(data[start - 2 :])
-            place = start + size
-            pieces.append(view[start:place])
-            if data[place : place + 2] != _CRLF:
-                self._left, self._step = max(0, place - len(data)), self._rest_of_chunk
-                return self._rest_of_chunk(data[place:])
-            place += 2
-        self._unread = data[place:]
+                self._step = self._parse_trailers
+                return self._parse_trailers(data[start - 2 :])
+            position = start + size
+            pieces.append(view[start:position])
+            if data[position : position + 2] != _CRLF:
+                self._left, self._step = max(0, position - len(data)), self._parse_rest_of_chunk
+                return self._parse_rest_of_chunk(data[position:])
+            position += 2
+        self._unread = data[position:]
         if b"\n" in self._unread or len(self._unread) > _LONGEST_CHUNK_LINE:
             raise BrokenResponse(f"expected the size of a chunk, got {self._unread[:20]!r}")
         return False
 
-    def _rest_of_chunk(self, data: bytes) -> bool:
+    def _parse_rest_of_chunk(self, data: bytes) -> bool:
         """Consume the remainder of a partly received chunk, and return whether the response is complete."""
-        taken = min(self._left, len(data))
-        self._pieces.append(data[:taken])
-        self._left -= taken
-        end = data[taken : taken + len(_CRLF)]
+        count = min(self._left, len(data))
+        self._pieces.append(data[:count])
+        self._left -= count
+        end = data[count : count + len(_CRLF)]
         if end == _CRLF:
-            self._step = self._chunks
-            return self._chunks(data[taken + len(_CRLF) :])
+            self._step = self._parse_chunks
+            return self._parse_chunks(data[count + len(_CRLF) :])
         if not _CRLF.startswith(end):
             raise BrokenResponse("a chunk is longer than its size")
         self._unread = end
         return False
 
-    def _trailers(self, data: bytes) -> bool:
+    def _parse_trailers(self, data: bytes) -> bool:
         """Skip the trailers after the last chunk, and return whether the response is complete.
 
         ``data`` starts with the line end of the last chunk, so an empty line is always two line ends.

@@ -12,15 +12,15 @@ from collections.abc import Callable, Mapping
 from typing import Final
 
 from meshkit_chaos.clock import Clock
-from meshkit_chaos.network.addresses import packed
-from meshkit_chaos.network.fabric import Fabric
-from meshkit_chaos.network.packets import destination, goes_to_many
+from meshkit_chaos.network.addresses import pack_address
+from meshkit_chaos.network.link_shaping import Fabric
+from meshkit_chaos.network.packets import destination, is_multicast_or_broadcast
 
 _BATCH: Final = 64
-_LARGEST: Final = 65_536
+_MAX_PACKET_BYTES: Final = 65_536
 
 
-def drawing(name: str) -> Callable[[], float]:
+def seeded_random(name: str) -> Callable[[], float]:
     """Return a random source whose numbers depend only on ``name``, on every machine and Python version."""
     return random.Random(name).random  # noqa: S311  # repeatable on purpose
 
@@ -31,21 +31,21 @@ class Switch:
     def __init__(
         self,
         addresses: Mapping[str, str],
-        wires: Mapping[str, int],
+        tun_fds: Mapping[str, int],
         clock: Clock,
         *,
         ports: Mapping[str, Mapping[str, int]],
     ) -> None:
-        self.fabric = Fabric(drawing, ports)
+        self.fabric = Fabric(seeded_random, ports)
         self._clock = clock
-        self._wires = dict(wires)
-        self._senders = {wire: name for name, wire in wires.items()}
-        self._receivers = {packed(address): name for name, address in addresses.items()}
+        self._tun_fds = dict(tun_fds)
+        self._senders = {tun_fd: name for name, tun_fd in tun_fds.items()}
+        self._receivers = {pack_address(address): name for name, address in addresses.items()}
         self._routes: dict[int, dict[bytes, int]] = {}
-        self._seen = -1
+        self._routes_version = -1
         self._poll = select.epoll()
-        for wire in wires.values():
-            self._poll.register(wire, select.EPOLLIN)
+        for tun_fd in tun_fds.values():
+            self._poll.register(tun_fd, select.EPOLLIN)
 
     def serve(self, control: int, on_control: Callable[[], None]) -> None:
         """Forward packets forever, and call ``on_control`` whenever the ``control`` descriptor is readable."""
@@ -56,64 +56,64 @@ class Switch:
             self._deliver_due()
             if control in ready:
                 on_control()
-            self._see_routes()
-            for wire in ready:
-                if wire != control:
-                    self._forward(wire)
+            self._update_routes()
+            for tun_fd in ready:
+                if tun_fd != control:
+                    self._forward(tun_fd)
 
     def _wait(self) -> None:
         """Wait until a descriptor is readable or a packet is due. This uses ``select``, as epoll counts only milliseconds."""
-        at = self.fabric.next_at()
+        at = self.fabric.next_event_at()
         timeout = None if at is None else max(0, at - self._clock.monotonic_ns()) / 1e9
         select.select([self._poll], [], [], timeout)
 
     def _deliver_due(self) -> None:
         """Deliver the delayed packets that are due."""
-        for receiver, packet in self.fabric.due(self._clock.monotonic_ns()):
-            self._write(self._wires[receiver], packet)
+        for receiver, packet in self.fabric.pop_due(self._clock.monotonic_ns()):
+            self._write(self._tun_fds[receiver], packet)
 
-    def _see_routes(self) -> None:
+    def _update_routes(self) -> None:
         """Rebuild the fast-path routes for links without faults, if the set of shaped links has changed."""
-        if self._seen == self.fabric.version:
+        if self._routes_version == self.fabric.version:
             return
-        self._seen = self.fabric.version
-        for wire, sender in self._senders.items():
-            self._routes[wire] = {
-                address: self._wires[receiver]
+        self._routes_version = self.fabric.version
+        for tun_fd, sender in self._senders.items():
+            self._routes[tun_fd] = {
+                address: self._tun_fds[receiver]
                 for address, receiver in self._receivers.items()
                 if not self.fabric.is_shaped((sender, receiver))
             }
 
-    def _forward(self, wire: int) -> None:
+    def _forward(self, tun_fd: int) -> None:
         """Forward a batch of packets from one member's device. Packets on links without faults take a fast path."""
-        routes, write, read = self._routes[wire], self._write, os.read
+        routes, write, read = self._routes[tun_fd], self._write, os.read
         try:
             for _ in range(_BATCH):
-                packet = read(wire, _LARGEST)
+                packet = read(tun_fd, _MAX_PACKET_BYTES)
                 route = routes.get(packet[16:20])
                 if route is not None:
                     write(route, packet)
                 else:
-                    self._send(self._senders[wire], packet)
+                    self._send_through_fabric(self._senders[tun_fd], packet)
         except BlockingIOError:
             return
 
-    def _send(self, sender: str, packet: bytes) -> None:
+    def _send_through_fabric(self, sender: str, packet: bytes) -> None:
         """Send a packet through the link faults to its receiver, or to all for multicast. Unknown addresses are dropped."""
         address = destination(packet)
         receiver = self._receivers.get(address)
         if receiver is not None:
             receivers = {receiver}
         else:
-            receivers = self._wires.keys() - {sender} if address and goes_to_many(address) else set()
+            receivers = self._tun_fds.keys() - {sender} if address and is_multicast_or_broadcast(address) else set()
         now = self._clock.monotonic_ns()
-        for one in receivers:
-            for arrived in self.fabric.send((sender, one), packet, now):
-                self._write(self._wires[one], arrived)
+        for name in receivers:
+            for arrived in self.fabric.send((sender, name), packet, now):
+                self._write(self._tun_fds[name], arrived)
 
-    def _write(self, wire: int, packet: bytes) -> None:
+    def _write(self, tun_fd: int, packet: bytes) -> None:
         """Write a packet to a member's TUN device, and drop it if the kernel rejects it."""
         try:
-            os.write(wire, packet)
+            os.write(tun_fd, packet)
         except OSError:
             return  # dropped, as a network card drops a malformed frame

@@ -1,1 +1,1 @@
-"""The pipelines that run it all: definitions for GitHub and Azure, what is said there, and checks of a user's own files."""
+"""CI pipelines for GitHub and Azure: generate them, publish results in them, and check a user's own files."""

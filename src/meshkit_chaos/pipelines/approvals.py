@@ -1,9 +1,9 @@
-"""Who approved a run's protected environment, by what GitHub or Azure DevOps says of it.
+"""Determine who approved a pipeline run's protected environment, from GitHub's or Azure DevOps's API responses.
 
-Takes GitHub's JSON of ``GET /repos/{owner}/{repo}/actions/runs/{run_id}/approvals``, or Azure's of
-``GET …/_apis/build/builds/{id}/timeline`` and ``GET …/_apis/pipelines/approvals?approvalIds=…&$expand=steps``; gives the
-approver. Refuses where nobody approved, where somebody rejected, and where the only approval is of who asked: an environment
-without approvers lets anybody through and records nobody. Pure.
+For GitHub, the input is the JSON of ``GET /repos/{owner}/{repo}/actions/runs/{run_id}/approvals``. For Azure, it is that of
+``GET …/_apis/build/builds/{id}/timeline`` and ``GET …/_apis/pipelines/approvals?approvalIds=…&$expand=steps``. It is an error
+if the request was rejected, was approved only by its author, or has no approval. An environment without required approvers lets
+anyone through and records no approval.
 """
 
 from __future__ import annotations
@@ -32,9 +32,10 @@ class _Approval(msgspec.Struct, frozen=True):
 
 
 def approver(data: bytes, *, environment: str, authors: tuple[str, ...]) -> str:
-    """The login of the last person who approved the environment. ``authors``: everybody who asks, such as who ran it again.
+    """Return the login of the last person, other than the authors, who approved the GitHub environment.
 
-    Raises UsageError for what is no such answer, CannotRun for no approval that counts.
+    ``authors`` are all who requested the run, including anyone who reran it. Raises UsageError if ``data`` is not GitHub's list
+    of approvals, and CannotRun if there is no valid approval.
     """
     _known(authors)
     try:
@@ -62,6 +63,8 @@ def approver(data: bytes, *, environment: str, authors: tuple[str, ...]) -> str:
 
 
 class _Record(msgspec.Struct, frozen=True, rename="camel"):
+    """One entry in the timeline of an Azure pipeline run, such as a stage or an approval."""
+
     id: str
     type: str
     parent_id: str | None = None
@@ -93,10 +96,10 @@ class _AzureApprovals(msgspec.Struct, frozen=True):
 
 
 def approval_id(data: bytes, *, stage: str) -> str:
-    """The id of the one approval that a stage of a run of Azure waited for, by the run's timeline.
+    """Return the id of the approval that a stage waited for, from the timeline of an Azure pipeline run.
 
-    Azure holds up whole stages, and does not say which resource an approval is of. So there must be exactly one: raises
-    CannotRun for none and for several, UsageError for what is no timeline of that stage.
+    Azure blocks whole stages and does not record which resource an approval belongs to, so there must be exactly one approval.
+    Raises CannotRun if there are none or several, and UsageError if ``data`` is not a timeline with that stage.
     """
     hint = "save the response of the run's /timeline endpoint"
     try:
@@ -128,9 +131,10 @@ def approval_id(data: bytes, *, stage: str) -> str:
 
 
 def azure_approver(data: bytes, *, authors: tuple[str, ...]) -> str:
-    """The unique name (an address) of the last person who approved. ``authors``: every name and id of the one person who asks.
+    """Return the unique name (email address) of the last person, other than the author, who approved on Azure.
 
-    Raises UsageError for what is no such answer, CannotRun for no approval that counts.
+    ``authors`` are all names and ids of the one person who made the request. Raises UsageError if ``data`` is not Azure's list
+    of approvals, and CannotRun if there is no valid approval.
     """
     _known(authors)
     hint = "save the response of /pipelines/approvals for one approval, with $expand=steps"
@@ -164,7 +168,7 @@ def azure_approver(data: bytes, *, authors: tuple[str, ...]) -> str:
 
 
 def _above(record: _Record, records: dict[str, _Record]) -> Iterator[_Record]:
-    """What a record hangs on, up to the top. A circle ends where it began."""
+    """Yield a timeline record's parent, grandparent and so on, stopping at a cycle."""
     seen = {record.id}
     while (above := records.get(record.parent_id or "")) is not None and above.id not in seen:
         seen.add(above.id)
@@ -173,7 +177,7 @@ def _above(record: _Record, records: dict[str, _Record]) -> Iterator[_Record]:
 
 
 def _known(authors: tuple[str, ...]) -> None:
-    """Nobody can be told from an author who has no name."""
+    """Raise UsageError if an author's name is missing or empty, because self-approval could not be detected."""
     if not authors or not all(author.strip() for author in authors):
         raise UsageError(
             "the name of the override's author is empty", hint="pass the author's name on the CI platform with --author"
@@ -181,8 +185,10 @@ def _known(authors: tuple[str, ...]) -> None:
 
 
 def _logins(approvals: Iterable[_Approval], state: str) -> str:
+    """Return the comma-separated logins of the users whose review has this state."""
     return ", ".join(item.user.login for item in approvals if item.state == state)
 
 
 def _same(one: str, other: str) -> bool:
+    """Compare two user names, ignoring case and surrounding whitespace."""
     return one.strip().casefold() == other.strip().casefold()

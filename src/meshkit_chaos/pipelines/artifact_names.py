@@ -35,7 +35,7 @@ def reused_artifact_names(definition: Definition) -> Iterator[Problem]:
 
 
 def _published_as(step: PipelineStep) -> str | None:
-    """The name of the artifact that a step publishes and cannot publish again; None where it publishes none."""
+    """Return the name of the artifact that a step publishes, or None if it publishes none or may overwrite it."""
     uses, task = step.text("uses"), step.text("task")
     if uses.startswith("actions/upload-artifact@"):
         return None if step.text("with", "overwrite") == "true" else step.text("with", "name") or "artifact"

@@ -1,7 +1,7 @@
-"""A user's pipeline file as jobs and steps that know where they stand.
+"""A parsed pipeline file: its jobs and steps, with their positions in the file.
 
-Takes bytes of a GitHub workflow, a composite action or an Azure pipeline; gives a Definition. Refuses (with line and column)
-what is not readable YAML or is none of the three. It reads shapes, not the whole schema: other tools check that. Pure.
+The file is a GitHub workflow, a composite action or an Azure pipeline. Only its outline is modelled, because other tools check
+the full schema.
 """
 
 from __future__ import annotations
@@ -9,78 +9,88 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 
-from meshkit_chaos.scenario.yaml_positions import Node
+from meshkit_chaos.config.yaml_nodes import YamlNode
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class PipelineStep:
-    """``script``: the node of its script, where it has one. ``shell``: as said at the step or by a default; empty where not."""
+    """One step of a pipeline job.
 
-    node: Node
-    script: Node | None = None
+    ``script`` is the YAML node of its script, if it has one. ``shell`` is the shell that the step or a default specifies, or
+    empty.
+    """
+
+    node: YamlNode
+    script: YamlNode | None = None
     shell: str = ""
 
-    def child(self, *parts: str) -> Node | None:
+    def child(self, *parts: str) -> YamlNode | None:
+        """Return the YAML node at this path of keys within the step, or None."""
         return below(self.node, *parts)
 
     def text(self, *parts: str) -> str:
+        """Return the scalar at this path of keys within the step as text, or an empty string."""
         return text_of(self.child(*parts))
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Job:
-    """``condition``: the node of ``if`` or ``condition``. ``needs``: ids of jobs that come before.
+    """One job of a pipeline file.
 
-    ``calls_gate``: the file that it calls is a gate, whatever its name (see ``job_roles.linked``).
+    ``condition`` is the node of ``if`` or ``condition``. ``needs`` has the ids of the jobs that it depends on. ``calls_gate``
+    is set if the job calls a file that contains a gate, whatever its name (see ``job_roles.link_definitions``).
     """
 
     id: str
-    node: Node
+    node: YamlNode
     place: tuple[int, int]
     steps: tuple[PipelineStep, ...]
     needs: tuple[str, ...] = ()
-    condition: Node | None = None
-    tolerant: Node | None = None
+    condition: YamlNode | None = None
+    tolerant: YamlNode | None = None
     calls_gate: bool = False
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Definition:
-    """``lines`` are the text's own, for places inside scripts. ``enterprise``: a file beside it is for an Enterprise Server.
+    """A parsed pipeline file.
 
-    ``reusable``: another pipeline can call or include the file.
+    ``lines`` is the file's text, for finding positions inside scripts. ``enterprise`` is set if one of the files checked with
+    it targets a GitHub Enterprise Server. ``reusable`` is set if another pipeline can call or include the file.
     """
 
     path: str
     platform: str
     reusable: bool
     jobs: tuple[Job, ...]
-    root: Node = field(repr=False)
+    root: YamlNode = field(repr=False)
     lines: tuple[str, ...] = field(repr=False)
     enterprise: bool = False
 
     def steps(self) -> Iterator[PipelineStep]:
+        """Yield the steps of all jobs."""
         return (step for job in self.jobs for step in job.steps)
 
 
-def below(node: Node | None, *parts: str) -> Node | None:
-    """The node below a path of keys."""
+def below(node: YamlNode | None, *parts: str) -> YamlNode | None:
+    """Return the YAML node at a path of keys below ``node``, or None if there is none."""
     for part in parts:
         node = node.child(part) if node is not None else None
     return node
 
 
-def text_of(node: Node | None) -> str:
-    """A scalar as the text it was meant as; empty where there is none."""
+def text_of(node: YamlNode | None) -> str:
+    """Return a scalar YAML node as text, or an empty string if the node is missing, null or a collection."""
     if node is None or node.data is None or isinstance(node.data, dict | list):
         return ""
     return {True: "true", False: "false"}.get(node.data, str(node.data)) if isinstance(node.data, bool) else str(node.data)
 
 
-def items_of(node: Node | None) -> tuple[Node, ...]:
+def items_of(node: YamlNode | None) -> tuple[YamlNode, ...]:
+    """Return the items of a YAML list, or an empty tuple if the node is not a list."""
     return tuple(node.children) if node is not None and isinstance(node.children, list) else ()
 
 
-def names_in(node: Node | None) -> tuple[str, ...]:
-    """``needs: a`` and ``needs: [a, b]`` alike."""
+def names_in(node: YamlNode | None) -> tuple[str, ...]:
+    """Return the values of a YAML node that is either one scalar (``needs: a``) or a list (``needs: [a, b]``)."""
     return tuple(text_of(item) for item in items_of(node)) or ((text_of(node),) if text_of(node) else ())

@@ -1,7 +1,7 @@
-"""What makes a user's pipeline look green, found in its definition.
+"""Check a user's pipeline file for mistakes that let it succeed despite a failure.
 
-Takes a Definition; gives a Problem for each place, with line, column, the rule's name and what to write instead. It sees what
-stands in the file: a script that hides ``meshkit-chaos`` in a Makefile is not seen through. Pure.
+Each problem has a line, a column, a rule and a suggested fix. Only the file itself is inspected, so a call of ``meshkit-chaos``
+inside a Makefile is not detected.
 """
 
 from __future__ import annotations
@@ -39,12 +39,15 @@ _KEEPERS: Final = ("actions/upload-artifact", "PublishPipelineArtifact", "Publis
 
 
 def runs_chaos(definition: Definition) -> bool:
-    """Whether anything in the file calls ``meshkit-chaos`` in sight."""
+    """Return whether the pipeline file calls ``meshkit-chaos`` directly or has a gate job."""
     return any(calls_of(step) for step in definition.steps()) or any(is_gate(job) for job in definition.jobs)
 
 
 def false_greens(definition: Definition) -> tuple[Problem, ...]:
-    """Every place that lets a failure look green, or lets somebody else in; in the order of the file."""
+    """Run all checks on a pipeline file, and return the problems in file order.
+
+    The checks find places that hide a failure or that let untrusted code run.
+    """
     found = [
         *_tolerated(definition),
         *_missing_results(definition),
@@ -61,6 +64,7 @@ def false_greens(definition: Definition) -> tuple[Problem, ...]:
 
 
 def _tolerated(definition: Definition) -> Iterator[Problem]:
+    """Find jobs and steps that run scenarios or the gate, but whose failure does not fail the pipeline."""
     key = PLATFORMS[definition.platform].tolerance_key
     for job in definition.jobs:
         judging = [step for step in job.steps if judges(step)]
@@ -87,6 +91,7 @@ def _tolerated(definition: Definition) -> Iterator[Problem]:
 
 
 def _swallowed(definition: Definition, step: PipelineStep) -> Iterator[Problem]:
+    """Find calls of ``meshkit-chaos`` whose failure the step's shell script hides."""
     assert step.script is not None
     shell = step.shell.split(" ")[0]
     if shell not in ("", "bash", "sh"):
@@ -103,6 +108,7 @@ def _swallowed(definition: Definition, step: PipelineStep) -> Iterator[Problem]:
 
 
 def _missing_results(definition: Definition) -> Iterator[Problem]:
+    """Find upload and publish steps that succeed although result files are missing or tests failed."""
     for step in definition.steps():
         uses, task = step.text("uses"), step.text("task")
         if uses.startswith("actions/upload-artifact@") and step.text("with", "if-no-files-found") != "error":
@@ -126,6 +132,7 @@ def _missing_results(definition: Definition) -> Iterator[Problem]:
 
 
 def _skipped_gates(definition: Definition) -> Iterator[Problem]:
+    """Find gate jobs and gate steps that a condition or an earlier failure can skip."""
     word = PLATFORMS[definition.platform].condition_key
     for job in definition.jobs:
         if not is_gate(job):
@@ -155,6 +162,7 @@ def _skipped_gates(definition: Definition) -> Iterator[Problem]:
 
 
 def _ignored_gates(definition: Definition) -> Iterator[Problem]:
+    """Find jobs that depend on a gate but can run even if it did not open."""
     gates = {job.id: job for job in definition.jobs if is_gate(job)}
     for job in definition.jobs:
         asked = gates.keys() & set(job.needs)
@@ -174,6 +182,7 @@ def _ignored_gates(definition: Definition) -> Iterator[Problem]:
 
 
 def _not_always(definition: Definition) -> Iterator[Problem]:
+    """Find jobs that run scenarios but do not always roll back faults and upload results afterwards."""
     word = PLATFORMS[definition.platform].condition_key
     for job in definition.jobs:
         running = [step for step in job.steps if any(call.does("run") for call in calls_of(step))]
@@ -201,8 +210,10 @@ def _not_always(definition: Definition) -> Iterator[Problem]:
 
 
 def _not_told(definition: Definition) -> Iterator[Problem]:
-    """Jobs that tell, and are skipped when what they would tell of failed. A condition that also asks for something else than
-    success is the author's choice: of what is not kept, nobody need be told.
+    """Find notification jobs that are skipped when the job that they should report on fails.
+
+    A condition that allows failure but adds other requirements is accepted as the author's choice, because results that are not
+    stored need no notification.
     """
     word = PLATFORMS[definition.platform].condition_key
     for job in definition.jobs:
@@ -219,7 +230,7 @@ def _not_told(definition: Definition) -> Iterator[Problem]:
 
 
 def _told_behind_a_failure(definition: Definition, job: Job, word: str) -> Iterator[Problem]:
-    """A step that tells, in the job of what it tells: steps after a failed one are skipped as well."""
+    """Find ``notify send`` steps that are skipped when an earlier ``meshkit-chaos`` step of the same job fails."""
     judged = False
     for step in job.steps:
         every = calls_of(step)
@@ -230,7 +241,7 @@ def _told_behind_a_failure(definition: Definition, job: Job, word: str) -> Itera
 
 
 def _not_shown(definition: Definition) -> Iterator[Problem]:
-    """Jobs that write or deploy the dashboard, and are skipped when what it would show failed."""
+    """Find jobs that export or deploy the dashboard, but are skipped when a job that they depend on fails."""
     word = PLATFORMS[definition.platform].condition_key
     exporting = {job.id for job in definition.jobs if does(job, EXPORT)}
     for job in definition.jobs:
@@ -245,6 +256,7 @@ def _not_shown(definition: Definition) -> Iterator[Problem]:
 
 
 def _keeps(step: PipelineStep) -> bool:
+    """Return whether a step uploads or publishes results, or runs ``recover``."""
     named = step.text("uses") or step.text("task")
     return (
         named.startswith(_KEEPERS)

@@ -1,7 +1,4 @@
-"""Whose code runs in a job: values that are pasted into scripts, packages that nobody owns.
-
-Takes a Definition; gives a Problem for each place, with what to write instead. Pure.
-"""
+"""Check a pipeline file for ways to run untrusted code: script injection and unsafe package installs."""
 
 from __future__ import annotations
 
@@ -21,13 +18,13 @@ _PUBLIC_INDEX: Final = re.compile(r"\b(?:PIP|UV)_\w*INDEX\w*\b.*\bpypi\.org\b")
 
 
 def foreign_code(definition: Definition) -> Iterator[Problem]:
-    """Every such place."""
+    """Find script injections and unsafe installs of ``meshkit-chaos`` in a pipeline file."""
     yield from _injections(definition)
     yield from _unowned_installs(definition)
 
 
 def _unowned_installs(definition: Definition) -> Iterator[Problem]:
-    """Installs of ``meshkit-chaos`` by its bare name, or from what can be moved. An index of one's own is trusted."""
+    """Find installs of ``meshkit-chaos`` by its bare name or from an unpinned source. A private index is trusted."""
     if any(_OWN_INDEX.search(line) for line in definition.lines) and not any(map(_PUBLIC_INDEX.search, definition.lines)):
         return
     for step in definition.steps():
@@ -45,6 +42,7 @@ def _unowned_installs(definition: Definition) -> Iterator[Problem]:
 
 
 def _injections(definition: Definition) -> Iterator[Problem]:
+    """Find CI expressions that interpolate untrusted values into a step's script."""
     for step in definition.steps():
         if step.script is None:
             continue

@@ -1,7 +1,7 @@
-"""Where a script takes ``meshkit-chaos`` from when it installs it.
+"""Detect shell commands that install ``meshkit-chaos`` from a source that an attacker could control.
 
-Takes a line of shell; gives what it installs by a name that nobody owns, or from what somebody can change. What is pinned (a
-commit, a hash), local, or from an index of one's own is no such thing. Refuses nothing. Pure.
+The bare package name is unsafe because it is not registered on the public indexes, and so is a URL whose content can change.
+Sources that are local, pinned by commit or hash, or on a private index are safe.
 """
 
 from __future__ import annotations
@@ -26,14 +26,14 @@ _WANTED: Final = ("--with", "--from", "--spec")
 
 
 class Install(Struct, frozen=True):
-    """``written``: as it stands in the script. ``why``: what is wrong with it."""
+    """An unsafe package requirement: its text in the script (``written``), and ``why`` it is unsafe."""
 
     written: str
     why: str
 
 
 def doubtful_installs(line: str) -> Iterator[Install]:
-    """Every requirement of a line by which somebody else's code could come."""
+    """Yield each ``meshkit-chaos`` requirement in a line of shell that could install someone else's code."""
     for command in _COMMANDS.split(line):
         words = _words(command)
         start = next((number for number, word in enumerate(words) if _INSTALLER.fullmatch(word)), None)
@@ -50,14 +50,18 @@ def doubtful_installs(line: str) -> Iterator[Install]:
 
 
 def _words(command: str) -> list[str]:
+    """Split a shell command into words, tolerating unbalanced quotes."""
     try:
         return shlex.split(command)
-    except ValueError:  # a quote that another command of the line closes
+    except ValueError:  # a later command on the line closes the quote
         return command.replace("'", " ").replace('"', " ").split()
 
 
 def _wanted(words: Sequence[str]) -> tuple[str, ...]:
-    """What an installer is to install. ``uv run`` and its like start what the project has, and install what is beside it."""
+    """Return the words of an installer command that may name packages to install.
+
+    ``uv run`` and similar commands start a program of the project, and install only what options such as ``--with`` name.
+    """
     named = tuple(_values(words, _WANTED))
     tool, rest = words[0].rpartition("/")[2], words[1:]
     if tool == "uvx" or (tool == "pipx" and "run" in rest) or (tool == "uv" and [*rest[:2]] == ["tool", "run"]):
@@ -69,7 +73,7 @@ def _wanted(words: Sequence[str]) -> tuple[str, ...]:
 
 
 def _owned(words: Sequence[str]) -> bool:
-    """Whether every index that is asked is one's own, or none is."""
+    """Return whether an install command uses only private indexes, uses no index, or requires hashes."""
     if "--no-index" in words or "--require-hashes" in words:
         return True
     instead = tuple(_values(words, _INDEX))
@@ -77,6 +81,7 @@ def _owned(words: Sequence[str]) -> bool:
 
 
 def _values(words: Sequence[str], options: Sequence[str]) -> Iterator[str]:
+    """Yield the values of these command-line options, written as ``--name=value`` or ``--name value``."""
     for number, word in enumerate(words):
         name, sign, value = word.partition("=")
         if name in options and sign:

@@ -1,8 +1,8 @@
-"""What a secret leaked into leaves no machine: before a results folder is kept as an artifact, what is told to hold one goes.
+"""Remove files that contain a leaked secret from a results directory, before it is uploaded as an artifact.
 
-Takes a results folder and what was read from it. A file that a run's members wrote (a log) is replaced by a line that says so.
-Where the record itself holds the value, or a file cannot be replaced, the whole folder is put aside under another name: whoever
-uploads it then finds nothing, which is an error there. Nothing of this makes a verdict better: the run stays invalid.
+A file that members wrote, such as a log, is replaced with a one-line notice. If the record itself contains the secret, or a
+file cannot be replaced, the whole directory is renamed, so that the upload finds nothing and fails. The verdict does not
+change: the run stays invalid.
 """
 
 from __future__ import annotations
@@ -20,7 +20,10 @@ ASIDE: Final = ".leaked"
 
 
 def withhold(out: Path, results: Results) -> tuple[str, ...]:
-    """What was withheld, a sentence each. Raises CannotRun where all of it had to be put aside, and says where it is."""
+    """Replace each result file that contains a leaked secret with a notice, and return a sentence for each.
+
+    If a file cannot be replaced, move the whole directory and raise CannotRun with its new location.
+    """
     told = []
     for folder, record in zip(results.folders, results.records, strict=True):
         for leaked in dict.fromkeys(event for _, event in record.of(ev.SecretLeaked)) if record is not None else ():
@@ -31,6 +34,10 @@ def withhold(out: Path, results: Results) -> tuple[str, ...]:
 
 
 def _replaced(folder: Path, leaked: ev.SecretLeaked) -> bool:
+    """Overwrite the file that a secret leaked into with a notice, and return whether that succeeded.
+
+    The journal, the samples and files outside the run's directory are never overwritten.
+    """
     path = folder / leaked.file
     inside = path.resolve().is_relative_to(folder.resolve())
     if not inside or not path.is_file() or leaked.file.partition("/")[0] in (JOURNAL, SAMPLES):
@@ -43,6 +50,7 @@ def _replaced(folder: Path, leaked: ev.SecretLeaked) -> bool:
 
 
 def _put_aside(out: Path, leaked: ev.SecretLeaked) -> CannotRun:
+    """Rename the results directory so that it is not uploaded, and return the error for the caller to raise."""
     aside = out.with_name(out.name + ASIDE)
     try:
         out.rename(aside)

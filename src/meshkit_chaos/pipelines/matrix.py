@@ -1,7 +1,6 @@
-"""``clusters.yaml``: the clusters that pipelines fan out to, each with its environment, its runner and its secrets.
+"""Load and lint ``clusters.yaml``, which lists the clusters that get their own pipeline jobs.
 
-Takes the bytes of the document; gives the clusters, or every problem with its line. It holds names of secrets, never their
-values. Pure.
+Each cluster has an environment, a runner and secrets. The file contains the names of secrets, never their values.
 """
 
 from __future__ import annotations
@@ -9,59 +8,59 @@ from __future__ import annotations
 import re
 from typing import Annotated, Final
 
+from meshkit_chaos.config.annotations import Field
+from meshkit_chaos.config.field_types import Identifier, Line, VariableName, Version, optional_key, required_key
+from meshkit_chaos.config.problem_collector import Location, ProblemCollector
+from meshkit_chaos.config.strict_model import StrictModel
+from meshkit_chaos.config.validation import LoadResult, make_load_result, merge_with_yaml_problems, validate_against_model
+from meshkit_chaos.config.yaml_nodes import parse_yaml
 from meshkit_chaos.pipelines.platforms.table import PLATFORMS
 from meshkit_chaos.pipelines.settings import Cluster, is_path, is_runner
-from meshkit_chaos.scenario.admission import Loaded, admitted, loaded, without_echoes
-from meshkit_chaos.scenario.findings import At, Findings
-from meshkit_chaos.scenario.grammar_marks import Field
-from meshkit_chaos.scenario.grammar_model import Strict
-from meshkit_chaos.scenario.grammar_values import Identifier, Line, VariableName, Version, key, needed
-from meshkit_chaos.scenario.yaml_positions import compose
 
 MOST_CLUSTERS: Final = 250
-"""GitHub allows 256 jobs in a matrix, and Azure 256 in a stage, of which the night needs a few for itself."""
+"""GitHub allows 256 jobs in a matrix and Azure 256 in a stage, and the nightly pipeline needs a few itself."""
 _RESERVED: Final = re.compile(r"GITHUB_.*|CLUSTER|ENVIRONMENT|NIGHT|PATH|REPEATS|SCENARIOS|SEED|SHARD|TRIGGER", re.IGNORECASE)
 
 
-class ClusterText(Strict):
+class ClusterText(StrictModel):
     """One cluster."""
 
-    id: Identifier = needed("The name of the cluster. Its results get the subject label `cluster=ID`.", examples=["eu-1"])
-    environment: Line = needed(
+    id: Identifier = required_key("The name of the cluster. Its results get the subject label `cluster=ID`.", examples=["eu-1"])
+    environment: Line = required_key(
         "The cluster's environment file, relative to the root of the repository.", examples=["kubernetes.yaml"]
     )
-    runs_on: list[Line] | None = key(
+    runs_on: list[Line] | None = optional_key(
         "The runner labels on GitHub, or the pool on Azure. The default is the value of `--runs-on`."
     )
-    secrets: list[VariableName] | None = key(
+    secrets: list[VariableName] | None = optional_key(
         "Secret variables that the job needs, in addition to those named in the environment file."
     )
-    secret_files: list[VariableName] | None = key(
+    secret_files: list[VariableName] | None = optional_key(
         "Variables whose value is the path of a secret file.", examples=[["KUBECONFIG"]]
     )
 
 
-class MatrixText(Strict):
-    """The clusters of a night."""
+class MatrixText(StrictModel):
+    """The clusters that a nightly run covers."""
 
-    version: Version = needed("The version of the file format.", examples=[1])
-    clusters: Annotated[list[ClusterText], Field(min_length=1, max_length=MOST_CLUSTERS)] = needed(
+    version: Version = required_key("The version of the file format.", examples=[1])
+    clusters: Annotated[list[ClusterText], Field(min_length=1, max_length=MOST_CLUSTERS)] = required_key(
         "The clusters. Each gets its own job."
     )
 
 
-def load_matrix(data: bytes, *, path: str, platform: str | None = None) -> Loaded[tuple[Cluster, ...]]:
-    """Read and lint the clusters. ``platform``: where they are to run, if that is known."""
-    composed = compose(data, path=path)
+def load_matrix(data: bytes, *, path: str, platform: str | None = None) -> LoadResult[tuple[Cluster, ...]]:
+    """Parse and lint ``clusters.yaml``. If ``platform`` names a CI platform, also apply its restrictions."""
+    composed = parse_yaml(data, path=path)
     if composed.root is None:
-        return loaded(None, composed.problems)
-    text, problems = admitted(MatrixText, composed.root.data, root=composed.root, path=path)
-    findings = Findings(path, composed.root)
+        return make_load_result(None, composed.problems)
+    text, problems = validate_against_model(MatrixText, composed.root.data, root=composed.root, path=path)
+    findings = ProblemCollector(path, composed.root)
     clusters = None
     if text is not None:
-        _lint(text.clusters, platform, at=At(findings, ("clusters",)))
+        _lint(text.clusters, platform, at=Location(findings, ("clusters",)))
         clusters = tuple(map(_cluster, text.clusters))
-    return loaded(clusters, without_echoes(composed, (*problems, *findings.problems)))
+    return make_load_result(clusters, merge_with_yaml_problems(composed, (*problems, *findings.problems)))
 
 
 def _cluster(text: ClusterText) -> Cluster:
@@ -74,38 +73,43 @@ def _cluster(text: ClusterText) -> Cluster:
     )
 
 
-def _lint(clusters: list[ClusterText], platform: str | None, *, at: At) -> None:
+def _lint(clusters: list[ClusterText], platform: str | None, *, at: Location) -> None:
+    """Report duplicate cluster ids, and invalid environment paths, runner labels and secret names."""
     files = {name for one in clusters for name in one.secret_files or ()}
     lines: dict[str, int] = {}
     for number, one in enumerate(clusters):
-        here = at.below(number)
+        here = at.child(number)
         if one.id in lines:
-            here.below("id").say("MC110", f"the cluster {one.id} is already defined on line {lines[one.id]}", hint="rename one")
+            here.child("id").report(
+                "MC110", f"the cluster {one.id} is already defined on line {lines[one.id]}", hint="rename one"
+            )
         lines.setdefault(one.id, here.line)
         if not is_path(one.environment):
             message = f"{one.environment!r} is not a plain path inside the repository"
-            here.below("environment").say("MC014", message, hint="use only letters, digits, `_`, `-`, `.` and `/`")
-        _lint_runner(one.runs_on or [], platform, at=here.below("runs_on"))
-        _lint_secrets(one.secrets or [], files=files, at=here.below("secrets"))
-        _lint_secrets(one.secret_files or [], files=set(), at=here.below("secret_files"))
+            here.child("environment").report("MC014", message, hint="use only letters, digits, `_`, `-`, `.` and `/`")
+        _lint_runner(one.runs_on or [], platform, at=here.child("runs_on"))
+        _lint_secrets(one.secrets or [], files=files, at=here.child("secrets"))
+        _lint_secrets(one.secret_files or [], files=set(), at=here.child("secret_files"))
 
 
-def _lint_runner(labels: list[str], platform: str | None, *, at: At) -> None:
+def _lint_runner(labels: list[str], platform: str | None, *, at: Location) -> None:
+    """Report runner labels that are invalid, or more labels than the CI platform allows."""
     if platform and len(labels) > 1 and (hint := PLATFORMS[platform].single_runner_hint):
-        at.say("MC014", f"{len(labels)} pools are listed", hint=hint)
+        at.report("MC014", f"{len(labels)} pools are listed", hint=hint)
     for number, label in enumerate(labels):
         if not is_runner(label):
             message = f"{label!r} cannot be used in a pipeline"
-            at.below(number).say("MC016", message, hint="use only letters, digits, `_`, `-` and `.`")
+            at.child(number).report("MC016", message, hint="use only letters, digits, `_`, `-` and `.`")
 
 
-def _lint_secrets(names: list[str], *, files: set[str], at: At) -> None:
+def _lint_secrets(names: list[str], *, files: set[str], at: Location) -> None:
+    """Report secret names that the generated pipelines reserve, or that are also used for secret ``files``."""
     for number, name in enumerate(names):
         if _RESERVED.fullmatch(name):
-            at.below(number).say(
+            at.child(number).report(
                 "MC016", f"the variable {name} is reserved by the generated pipelines", hint="rename the secret"
             )
         elif name in files:
-            at.below(number).say(
+            at.child(number).report(
                 "MC110", f"{name} is also listed in `secret_files`", hint="use the name in the same way in all clusters"
             )

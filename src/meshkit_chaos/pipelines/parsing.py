@@ -4,19 +4,19 @@ from __future__ import annotations
 
 from typing import Final
 
+from meshkit_chaos.config.yaml_nodes import parse_yaml
 from meshkit_chaos.errors import DocumentError, Problem
 from meshkit_chaos.pipelines.definition import Definition
 from meshkit_chaos.pipelines.platforms.table import PLATFORMS
-from meshkit_chaos.scenario.yaml_positions import compose
 from meshkit_chaos.text_files import plain_utf8
 
 _FINE_HERE: Final = {"MC007", "MC008"}
-"""What is a problem in our own documents only: a key without a value (``workflow_dispatch:``), a comment like ``#v4``."""
+"""YAML rules that apply only to our own files: a key without a value, and a comment such as ``#v4``."""
 
 
 def read_definition(data: bytes, *, path: str) -> Definition:
-    """Raises DocumentError for what cannot be read or is no pipeline."""
-    composed = compose(data, path=path)
+    """Parse a GitHub or Azure pipeline file. Raises DocumentError if it is invalid YAML or not a pipeline."""
+    composed = parse_yaml(data, path=path)
     wrong = tuple(problem for problem in composed.problems if problem.rule not in _FINE_HERE)
     root = composed.root
     if root is None or any(not _repeats_expression(problem) for problem in wrong):
@@ -40,5 +40,5 @@ def read_definition(data: bytes, *, path: str) -> Definition:
 
 
 def _repeats_expression(problem: Problem) -> bool:
-    """Azure lets the same ``${{ if … }}:`` stand several times in one mapping."""
+    """Return whether a problem is a duplicate ``${{ … }}`` key, which Azure allows within one mapping."""
     return problem.rule == "MC002" and "'${{" in problem.message

@@ -1,7 +1,6 @@
-"""The actions that the shipped workflows use, each pinned by commit.
+"""The GitHub actions that the generated workflows use, each pinned to a commit.
 
-A tag can be moved by whoever owns the action; a commit cannot. The version is kept as a comment, for people and for update
-bots.
+An action's owner can move a tag, but not a commit. The version is kept as a comment, for readers and for update bots.
 """
 
 from __future__ import annotations
@@ -13,7 +12,7 @@ from typing import Final
 
 @dataclass(frozen=True, slots=True)
 class Pin:
-    """One action at one commit."""
+    """A GitHub action pinned to a commit, with the version that the commit belongs to."""
 
     action: str
     version: str
@@ -32,7 +31,7 @@ _TABLE: Final = (
     Pin("actions/deploy-pages", "v5.0.0", "cd2ce8fcbc39b97be8ca5fce6e763baed58fa128"),
 )
 PINS: Final = MappingProxyType({pin.action.partition("/")[2].replace("-", "_"): pin for pin in _TABLE})
-"""By the name that templates use: ``checkout``, ``setup_python`` …"""
+"""The pinned actions by the name that templates use, such as ``checkout`` or ``setup_python``."""
 
 FORMER: Final = frozenset(
     {
@@ -42,4 +41,4 @@ FORMER: Final = frozenset(
         "d6db90164ac5ed86f2b6aed7e0febac5b3c0c03e",
     }
 )
-"""Commits that earlier definitions name, of versions made for a Node.js that GitHub has given up."""
+"""Action commits in older generated workflows that need a Node.js version that GitHub has deprecated."""

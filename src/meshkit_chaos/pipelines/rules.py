@@ -1,6 +1,6 @@
-"""What `pipelines check` looks for: failures that look green, ways by which others get in, and what never goes out or is lost.
+"""The rules of `pipelines check`, which cover hidden failures, untrusted code, and lost results or releases.
 
-Each rule has an id that is never reused, a name, and the reason that is told to people. Pure.
+Each rule has a name, a reason that is shown to users, and an id that is never reused.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from msgspec import Struct
 
 
 class PipelineRule(Struct, frozen=True):
-    """``reason``: what goes wrong, in one or two sentences."""
+    """One rule of `pipelines check`. ``reason`` explains in one or two sentences what goes wrong."""
 
     id: str
     name: str
@@ -96,4 +96,4 @@ _TABLE: Final = (
     ),
 )
 RULES: Final = MappingProxyType({rule.name: rule for rule in _TABLE})
-"""By name."""
+"""The rules by name."""

@@ -1,8 +1,7 @@
-"""What a step's script does with the exit codes of ``meshkit-chaos``.
+"""Find the calls of ``meshkit-chaos`` in a shell script, and the places that hide their failure.
 
-Takes the text of a shell script and how its shell was started; gives the commands whose failure counts, and every place where
-the failure of one is swallowed. It knows the shell's rules that matter here (``set -e``, pipes, ``||``, ``&&``, ``if``), not
-its whole grammar: where it cannot tell, it says nothing. Pure.
+The analysis covers the relevant shell rules (``set -e``, pipes, ``||``, ``&&`` and ``if``), not the whole grammar. When in
+doubt, it reports nothing.
 """
 
 from __future__ import annotations
@@ -31,7 +30,7 @@ _NOT_COMMANDS: Final = re.compile(r"^\s*(?:fi|done|esac|else|then|do|;;|\})?\s*$
 
 @dataclass(frozen=True, slots=True)
 class ScriptLine:
-    """A logical line: what stands on it, without comments, and the number of its first physical line from 0."""
+    """A logical line of a shell script without comments, and the 0-based number of its first physical line."""
 
     number: int
     text: str
@@ -39,7 +38,7 @@ class ScriptLine:
 
 @dataclass(frozen=True, slots=True)
 class ToolCall:
-    """One call of ``meshkit-chaos``: its words behind the name, and where it stands in its line."""
+    """One call of ``meshkit-chaos`` in a shell script: its arguments (``words``) and its span within the line."""
 
     line: ScriptLine
     words: str
@@ -48,15 +47,17 @@ class ToolCall:
 
     @property
     def judges(self) -> bool:
+        """Whether this is a subcommand whose failure must fail the job, such as ``run`` or ``gate check``."""
         return _JUDGES.match(self.words) is not None
 
     def does(self, *commands: str) -> bool:
+        """Return whether this call runs one of the given subcommands."""
         return any(re.match(rf"{re.escape(command)}\b", self.words) for command in commands)
 
 
 @dataclass(frozen=True, slots=True)
 class Swallowed:
-    """A failure that goes nowhere: of which call, how, and what to write instead."""
+    """A call whose failure the script hides, with an explanation and a suggested fix."""
 
     call: ToolCall
     how: str
@@ -64,7 +65,7 @@ class Swallowed:
 
 
 def lines(script: str) -> tuple[ScriptLine, ...]:
-    """Logical lines: continued ones joined, comments and blank ones gone."""
+    """Split a shell script into logical lines, joining continuations and dropping comments and blank lines."""
     found: list[ScriptLine] = []
     pending, first = "", 0
     for number, physical in enumerate(script.split("\n")):
@@ -81,14 +82,17 @@ def lines(script: str) -> tuple[ScriptLine, ...]:
 
 
 def calls(script: str) -> Iterator[ToolCall]:
-    """Every call of ``meshkit-chaos`` in a script."""
+    """Yield every call of ``meshkit-chaos`` in a shell script."""
     for line in lines(script):
         for match in _CALL.finditer(line.text):
             yield ToolCall(line, match["words"].strip(), match.start(), match.end())
 
 
 def swallowed(script: str, *, errexit: bool, pipefail: bool) -> Iterator[Swallowed]:
-    """Every judging call whose failure the script does not end with. ``errexit``, ``pipefail``: how its shell was started."""
+    """Yield each critical ``meshkit-chaos`` call whose failure would not make the shell script fail.
+
+    ``errexit`` and ``pipefail`` are the options that the shell was started with.
+    """
     every = lines(script)
     for call in calls(script):
         if not call.judges:
@@ -103,12 +107,14 @@ def swallowed(script: str, *, errexit: bool, pipefail: bool) -> Iterator[Swallow
 
 
 def _trapped(call: ToolCall, before: str) -> Swallowed | None:
+    """Return the hidden failure if the script ``before`` the call sets a trap that exits with 0, or else None."""
     if not _TRAPPED.search(before):
         return None
     return Swallowed(call, "a trap makes the script exit with code 0 even after a failure", "remove `exit 0` from the trap")
 
 
 def _last(text: str, *, on: re.Pattern[str], off: re.Pattern[str], first: bool) -> bool:
+    """Return whether a shell option is on after the script ``text``, by the last match of ``on`` or ``off``."""
     switches = [
         *((match.start(), True) for match in on.finditer(text)),
         *((match.start(), False) for match in off.finditer(text)),
@@ -117,6 +123,10 @@ def _last(text: str, *, on: re.Pattern[str], off: re.Pattern[str], first: bool) 
 
 
 def _in_its_line(call: ToolCall, after: str, *, pipes: bool) -> Swallowed | None:
+    """Return how the call's own line hides its failure, such as with a pipe or ``||``, or None if it does not.
+
+    ``after`` is the rest of the script.
+    """
     rest = _unquoted(call.line.text[call.end :])
     if _is_inside_another(call):
         return Swallowed(
@@ -139,13 +149,16 @@ def _in_its_line(call: ToolCall, after: str, *, pipes: bool) -> Swallowed | None
 
 
 def _is_inside_another(call: ToolCall) -> bool:
-    """Whether its output is an argument (``echo "$(…)"``, ``export x=$(…)``, ``< <(…)``). An assignment keeps its failure."""
+    """Return whether the call's output is substituted into another command, which hides its exit code.
+
+    Examples are ``echo "$(…)"``, ``export x=$(…)`` and ``< <(…)``. A plain assignment keeps the exit code.
+    """
     opened = _last_opened(call.line.text[: call.start])
     return opened is not None and _ASSIGNMENT.search(opened) is None
 
 
 def _last_opened(before: str) -> str | None:
-    """What stands before the innermost substitution that is still open; None where none is."""
+    """Return the shell text up to and including the innermost unclosed ``$(`` or ``<(``, or None if there is none."""
     for match in reversed(list(_SUBSTITUTION.finditer(before))):
         inside = before[match.end() :]
         if inside.count(")") <= inside.count("("):
@@ -154,12 +167,13 @@ def _last_opened(before: str) -> str | None:
 
 
 def _is_condition(call: ToolCall) -> bool:
-    """Whether it is asked by ``if``, ``while`` or ``!``, and not what one of them leads to."""
+    """Return whether the call is the condition of an ``if``, ``while`` or ``!``, rather than part of its body."""
     before = call.line.text[: call.start]
     return _CONDITION.match(before) is not None and not re.search(r"\b(?:then|do)\b", before)
 
 
 def _behind_it(call: ToolCall, after: str, *, stops: bool) -> Swallowed | None:
+    """Return the hidden failure if the script continues ``after`` the call and drops its exit code, or else None."""
     kept = _KEPT.search(after)
     if stops or not after or (kept and _ends_with(kept[1], after)) or re.match(r"\s*exec\b", call.line.text):
         return None
@@ -169,15 +183,16 @@ def _behind_it(call: ToolCall, after: str, *, stops: bool) -> Swallowed | None:
 
 
 def _taken_over(alternative: str, after: str) -> bool:
-    """Whether what stands behind ``||`` still ends with a failure."""
+    """Return whether the ``alternative`` after ``||`` exits with an error, at once or in the script ``after`` it."""
     kept = _KEPT.match(alternative)
     return _LEAVES.search(alternative) is not None or (kept is not None and _ends_with(kept[1], alternative + "\n" + after))
 
 
 def _ends_with(variable: str, after: str) -> bool:
+    """Return whether the shell text has an ``exit`` or ``return`` with the value of this variable."""
     return re.search(rf"\b(?:exit|return)\s+\"?\$\{{?{re.escape(variable)}\b", after) is not None
 
 
 def _unquoted(text: str) -> str:
-    """The text with quoted parts blanked: an operator inside of quotes is none."""
+    """Replace quoted parts of shell text with underscores, so that operators inside quotes are ignored."""
     return re.sub(r"'[^']*'|\"(?:\\.|[^\"\\])*\"", lambda found: "_" * len(found[0]), text)

@@ -1,7 +1,7 @@
-"""What a user decides about the pipelines that are written for them.
+"""The settings for generating CI pipelines, and their validation.
 
-Takes plain values; gives frozen Settings. Refuses what would mean something else inside a definition: expressions of the CI,
-line breaks, paths out of the repository. Pure.
+Values that would change the meaning of a pipeline file are rejected: CI expressions, line breaks, and paths outside the
+repository.
 """
 
 from __future__ import annotations
@@ -24,7 +24,10 @@ MOST_SHARDS: Final = 64
 
 
 class Cluster(Struct, frozen=True, kw_only=True):
-    """One job of a night. ``secrets``: variables that hold a secret; ``secret_files``: those that name a file with one."""
+    """One cluster, which gets its own job in the nightly pipeline.
+
+    ``secrets`` are variables that contain a secret, and ``secret_files`` are variables that contain the path of a secret file.
+    """
 
     id: str
     environment: str
@@ -34,22 +37,25 @@ class Cluster(Struct, frozen=True, kw_only=True):
 
 
 class PipelineSettings(Struct, frozen=True, kw_only=True):
-    """What ``pipelines init`` is told.
+    """The options of ``pipelines init``.
 
-    ``install``: lines of shell that put ``meshkit-chaos`` on the PATH; none: the definitions fail there and say what to write.
-    ``runs_on``: where scenarios run: labels of a runner on GitHub, one pool on Azure; none: on a hosted machine.
-    ``simulated``: an environment that a pull request can run without starting anything; empty: they only lint and test.
-    ``spread``: the window in which runs strike, where a scenario has none of its own. ``control``: nights run all of it without
-    its faults, too.
-    ``native``: the environments name binaries, which are built first, and exactly those are run.
-    ``branch``: the protected one, where the gate's policy and overrides are read.
-    ``routes``: who is told what; empty: nobody is told. ``secrets``: the variables that its channels read, but for GitHub's own
-    token; ``tickets``: whether one of them takes that. ``run_secrets``: the variables that environments read.
-    ``allow_commands``: the nightly, on-demand and recovery jobs may execute the commands in the YAML files.
-    ``pages``: the dashboard is deployed to GitHub Pages, where others may read it. ``command``: how to write the files again.
-    ``clusters``: each has a job with its own runner and secrets; ``environments`` and ``run_secrets`` are those of them all.
-    ``bisect``: how long a night searches for the commit after a first failure; ``compare``: the environment in which pull
-    requests are compared with their base. Empty: that is not done.
+    ``install`` has the shell lines that put ``meshkit-chaos`` on the PATH. If it is empty, the pipelines fail with
+    instructions. ``runs_on`` has the runner labels on GitHub or one pool on Azure, and is empty for hosted runners.
+    ``simulated`` is an environment that pull requests can run without starting anything. If it is empty, they only lint and
+    test.
+
+    ``spread`` is the injection window for scenarios without their own. ``control`` adds control runs to the nightly run.
+    ``native`` builds the environments' binaries first, and runs exactly those. ``branch`` is the protected branch from which
+    the gate reads its policy and overrides.
+
+    ``routes`` is the routes file, or empty for no notifications. ``secrets`` are the variables that its channels read, except
+    GitHub's own token, and ``tickets`` is whether a channel uses that token. ``run_secrets`` are the variables that the
+    environments read. ``allow_commands`` lets the nightly, on-demand and recovery jobs execute the commands in the YAML files.
+
+    ``pages`` deploys the dashboard to GitHub Pages, where others may read it. ``command`` is the command that regenerates the
+    files. Each of ``clusters`` gets a job with its own runner and secrets, and ``environments`` and ``run_secrets`` then cover
+    all clusters. ``bisect`` is how long a nightly run searches for the commit behind a new failure, and ``compare`` is the
+    environment in which pull requests are compared with their base. Either is disabled if empty.
     """
 
     file: str
@@ -82,37 +88,39 @@ class PipelineSettings(Struct, frozen=True, kw_only=True):
 
     @property
     def bisect_minutes(self) -> int:
+        """The time budget for bisecting, rounded up to whole minutes."""
         return ceil(Duration.parse(self.bisect).seconds / 60)
 
     @property
     def secret_files(self) -> tuple[str, ...]:
-        """Those of all clusters, each once."""
+        """The secret file variables of all clusters, without duplicates."""
         return tuple(dict.fromkeys(name for one in self.clusters for name in one.secret_files))
 
     @property
     def parts(self) -> tuple[str, ...]:
-        """Every shard as ``run --shard`` takes it."""
+        """The ``I/N`` value of ``run --shard`` for each shard."""
         return tuple(f"{number}/{self.shards}" for number in range(1, self.shards + 1))
 
     @property
     def documents(self) -> tuple[str, ...]:
-        """What a change must not break: every document that a night or the gate reads. An environment may be an id."""
+        """The paths of all YAML files that the nightly run or the gate reads. Environment ids are omitted."""
         environments = [name for name in self.environments if name.endswith((".yaml", ".yml"))]
         named = (self.file, self.tests, *environments, self.simulated, self.policy, self.routes)
         return tuple(dict.fromkeys(name for name in named if name))
 
 
 def is_path(text: str) -> bool:
-    """Whether it is a plain path inside the repository."""
+    """Return whether the text is a plain relative path that stays inside the repository."""
     return _PATH.fullmatch(text) is not None and ".." not in text.split("/")
 
 
 def is_runner(text: str) -> bool:
-    """Whether it can be the label of a runner, or the name of a pool."""
+    """Return whether the text is valid as a CI runner label or pool name."""
     return _RUNNER.fullmatch(text) is not None
 
 
 def _is_window(text: str) -> bool:
+    """Return whether the text is a non-negative duration that is safe to write into a pipeline file."""
     try:
         return Duration.parse(text) >= Duration(0) and _WORD.fullmatch(text) is not None
     except ValueError:
@@ -120,6 +128,7 @@ def _is_window(text: str) -> bool:
 
 
 def _check_bisect(settings: PipelineSettings) -> None:
+    """Raise UsageError if ``--bisect`` is not a positive duration, lacks ``--native``, or is used with ``--matrix``."""
     if not settings.bisect:
         return
     if not _is_window(settings.bisect) or not settings.bisect_minutes:
@@ -132,7 +141,7 @@ def _check_bisect(settings: PipelineSettings) -> None:
 
 
 def checked(settings: PipelineSettings) -> PipelineSettings:
-    """The settings as they are. Raises UsageError for the first that a definition cannot hold."""
+    """Return the settings unchanged, or raise UsageError for the first value that a pipeline file cannot use."""
     paths = {
         "--file": settings.file,
         "--tests": settings.tests,

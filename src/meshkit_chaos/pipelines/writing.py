@@ -1,7 +1,7 @@
-"""Pipeline definitions as text.
+"""Generate the text of pipeline files from Jinja templates.
 
-Takes Settings and a platform; gives file texts by their place in a repository. Templates are Jinja with marks that neither
-GitHub (``${{ }}``) nor Azure (``$( )``, ``${{ }}``) nor a shell uses. Refuses nothing: settings were checked before.
+The templates use delimiters that do not conflict with GitHub (``${{ }}``), Azure (``$( )``, ``${{ }}``) or the shell. The
+settings must already be validated.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
 
 def definitions(platform: str, settings: PipelineSettings) -> dict[str, str]:
-    """The text of every file of a platform, by its path from the repository's root."""
+    """Return the text of every generated file for a CI platform, by its path from the repository's root."""
     environment = _environment()
     ci = PLATFORMS[platform]
     places = {
@@ -38,7 +38,7 @@ def definitions(platform: str, settings: PipelineSettings) -> dict[str, str]:
 
 
 def _to_fill_in(place: str) -> tuple[str, ...]:
-    """What stands where nobody said how to install: it fails, and says what to write."""
+    """Return shell lines for when no install command was given, which fail and explain what to add to the file."""
     return (
         (
             "# Add the command that installs meshkit-chaos. Do not install it by name: anyone could register that name on a "
@@ -54,7 +54,8 @@ def _to_fill_in(place: str) -> tuple[str, ...]:
 
 @cache
 def _environment() -> Environment:
-    from jinja2 import DictLoader, Environment, StrictUndefined  # noqa: PLC0415  # only who writes pipelines pays for it
+    """Return the cached Jinja environment with the pipeline templates of all platforms."""
+    from jinja2 import DictLoader, Environment, StrictUndefined  # noqa: PLC0415  # start-up time
 
     folder = importlib.resources.files("meshkit_chaos") / "pipelines" / "templates"
     texts = {
@@ -66,7 +67,7 @@ def _environment() -> Environment:
     environment = Environment(
         loader=DictLoader(texts),
         undefined=StrictUndefined,
-        autoescape=False,  # noqa: S701  # the output is YAML; texts go through `quoted`, and settings were checked
+        autoescape=False,  # noqa: S701  # the output is YAML; values are quoted or validated
         block_start_string="{%",
         block_end_string="%}",
         variable_start_string="{=",
@@ -82,5 +83,5 @@ def _environment() -> Environment:
 
 
 def _quoted(value: object) -> str:
-    """YAML that is exactly this value, in one line: JSON is YAML."""
+    """Format a value as one line of YAML, by writing it as JSON."""
     return json.dumps(value, ensure_ascii=False)

@@ -1,51 +1,59 @@
 """Deterministic planning of a run from a scenario, an environment and a seed, or the reasons why it cannot run."""
 
-from meshkit_chaos.plan.compiling import compile_steps, drawn_span, fault_steps, step_of
-from meshkit_chaos.plan.counting import counted_from
-from meshkit_chaos.plan.leaving_out import without_faults
-from meshkit_chaos.plan.model import (
+from meshkit_chaos.plan.control_run import without_faults
+from meshkit_chaos.plan.feasibility import find_plan_rejections
+from meshkit_chaos.plan.injection_attribution import injections_evaluated_by
+from meshkit_chaos.plan.injection_offset import seed_of_night, seeded_injection_offset
+from meshkit_chaos.plan.plan_graph import (
     AdjustNode,
     Capabilities,
     HoldNode,
     InjectNode,
-    LeftOutNode,
     Node,
+    OmittedFaultNode,
     Plan,
     RevertNode,
     UntilNode,
 )
-from meshkit_chaos.plan.planner import STEADY_WITHIN, capabilities_of, make_plan
-from meshkit_chaos.plan.refusing import refusals
-from meshkit_chaos.plan.spreading import drawn_moment, seed_of_night
-from meshkit_chaos.plan.targets import blast_limit, candidates_of, draw, named_by, set_apart, target_words, wanted
+from meshkit_chaos.plan.planner import STEADY_STATE_TIMEOUT, capabilities_of, make_plan
+from meshkit_chaos.plan.step_compiler import compile_steps, fault_steps, seeded_jitter, step_of
+from meshkit_chaos.plan.target_selection import (
+    blast_limit,
+    candidates_of,
+    choose_targets,
+    describe_target,
+    excluded_from_targets,
+    names_in_parameters,
+    requested_target_count,
+)
 
 __all__ = [
-    "STEADY_WITHIN",
+    "STEADY_STATE_TIMEOUT",
     "AdjustNode",
     "Capabilities",
     "HoldNode",
     "InjectNode",
-    "LeftOutNode",
     "Node",
+    "OmittedFaultNode",
     "Plan",
     "RevertNode",
     "UntilNode",
     "blast_limit",
     "candidates_of",
     "capabilities_of",
+    "choose_targets",
     "compile_steps",
-    "counted_from",
-    "draw",
-    "drawn_moment",
-    "drawn_span",
+    "describe_target",
+    "excluded_from_targets",
     "fault_steps",
+    "find_plan_rejections",
+    "injections_evaluated_by",
     "make_plan",
-    "named_by",
-    "refusals",
+    "names_in_parameters",
+    "requested_target_count",
     "seed_of_night",
-    "set_apart",
+    "seeded_injection_offset",
+    "seeded_jitter",
     "step_of",
-    "target_words",
-    "wanted",
     "without_faults",
 ]

@@ -5,19 +5,19 @@ from __future__ import annotations
 from typing import Final
 
 from meshkit_chaos.errors import CannotRun
-from meshkit_chaos.plan.compiling import compile_steps
-from meshkit_chaos.plan.model import Capabilities, HoldNode, InjectNode, Node, Plan, RevertNode, UntilNode
-from meshkit_chaos.plan.refusing import refusals, sample_lag
-from meshkit_chaos.plan.spreading import drawn_moment
-from meshkit_chaos.plan.targets import blast_limit
+from meshkit_chaos.plan.feasibility import find_plan_rejections, sample_lag
+from meshkit_chaos.plan.injection_offset import seeded_injection_offset
+from meshkit_chaos.plan.plan_graph import Capabilities, HoldNode, InjectNode, Node, Plan, RevertNode, UntilNode
+from meshkit_chaos.plan.step_compiler import compile_steps
+from meshkit_chaos.plan.target_selection import blast_limit
 from meshkit_chaos.scenario.environment import EnvironmentDescription
-from meshkit_chaos.scenario.kinds.table import kind_of
+from meshkit_chaos.scenario.kinds.registry import kind_of
 from meshkit_chaos.scenario.model import MembersPrerequisite, Scenario
 from meshkit_chaos.slo import Duration
 
-_LEVER_TIME: Final = Duration(5 * 10**9)  # the actions of one step count as hung after this
-_ROUND: Final = Duration(200 * 10**6)
-STEADY_WITHIN: Final = Duration(10 * 10**9)
+_LEVER_TIMEOUT: Final = Duration(5 * 10**9)  # the actions of one step count as hung after this
+_DEFAULT_SAMPLE_INTERVAL: Final = Duration(200 * 10**6)
+STEADY_STATE_TIMEOUT: Final = Duration(10 * 10**9)
 """How long a newly deployed system may take to reach its steady state, before the baseline begins."""
 
 
@@ -26,10 +26,10 @@ def capabilities_of(environment: EnvironmentDescription) -> Capabilities:
     kind = kind_of(environment)
     return Capabilities(
         members=tuple(member.name for member in environment.members),
-        levers=kind.levers(environment),
-        conditions=kind.conditions(environment),
+        levers=kind.supported_levers(environment),
+        conditions=kind.supported_conditions(environment),
         roles=tuple(environment.roles),
-        tells_identity=kind.tells_identity(environment),
+        tells_identity=kind.can_detect_restart(environment),
     )
 
 
@@ -45,7 +45,7 @@ def make_plan(
 
     Raises CannotRun with all reasons if the scenario cannot run in the environment.
     """
-    reasons = refusals(scenario, environment, capabilities, seed=seed)
+    reasons = find_plan_rejections(scenario, environment, capabilities, seed=seed)
     if reasons:
         raise CannotRun(
             f"scenario {scenario.id} cannot run in environment {environment.name}: " + "; ".join(map(str, reasons)),
@@ -53,49 +53,55 @@ def make_plan(
         )
     steps = compile_steps(scenario.steps, members=capabilities.members, seed=seed)
     nodes = with_deadlines(steps, scenario, environment)
-    strikes = any(isinstance(node, InjectNode) for node in nodes)
+    has_faults = any(isinstance(node, InjectNode) for node in nodes)
     return Plan(
         scenario=scenario,
         environment=environment,
         capabilities=capabilities,
         seed=seed,
         nodes=nodes,
-        round_every=environment.metrics.every if environment.metrics else _ROUND,
-        limit=_longest(scenario, environment, injections=sum(isinstance(node, InjectNode) for node in nodes))
+        round_every=environment.metrics.every if environment.metrics else _DEFAULT_SAMPLE_INTERVAL,
+        limit=_max_run_duration(scenario, environment, injections=sum(isinstance(node, InjectNode) for node in nodes))
         + max(scenario.spread, moment or Duration(0)),
         blast_radius=blast_limit(scenario.blast_radius, len(capabilities.members)),
         sample_lag=sample_lag(environment),
-        moment=(drawn_moment(scenario.spread, seed=seed) if moment is None else moment) if strikes else Duration(0),
-        aimed=strikes and moment is not None,
+        moment=(seeded_injection_offset(scenario.spread, seed=seed) if moment is None else moment)
+        if has_faults
+        else Duration(0),
+        aimed=has_faults and moment is not None,
     )
 
 
-def _longest(scenario: Scenario, environment: EnvironmentDescription, *, injections: int) -> Duration:
+def _max_run_duration(scenario: Scenario, environment: EnvironmentDescription, *, injections: int) -> Duration:
     """Return how long a run may take before it counts as hung. Each revert may take the whole rollback timeout."""
     lag = sample_lag(environment)
-    slowness = _slowness(environment)
-    waits = [one.within + lag + slowness for one in scenario.prerequisites if not isinstance(one, MembersPrerequisite)]
-    before = sum(waits, _start_time(environment) + STEADY_WITHIN + lag * 3 + slowness * 3)
-    before += kind_of(environment).deploy_time(environment)
-    return before + scenario.timeout + scenario.rollback.within * (injections + 1) + _LEVER_TIME * 2
+    slowness = _slow_server_allowance(environment)
+    waits = [
+        prerequisite.within + lag + slowness
+        for prerequisite in scenario.prerequisites
+        if not isinstance(prerequisite, MembersPrerequisite)
+    ]
+    before = sum(waits, _max_action_time(environment) + STEADY_STATE_TIMEOUT + lag * 3 + slowness * 3)
+    before += kind_of(environment).extra_deploy_time(environment)
+    return before + scenario.timeout + scenario.rollback.within * (injections + 1) + _LEVER_TIMEOUT * 2
 
 
-def _slowness(environment: EnvironmentDescription) -> Duration:
+def _slow_server_allowance(environment: EnvironmentDescription) -> Duration:
     """Return the extra time to wait for each query to a slow external metrics server, or zero without one."""
     external = environment.metrics.external if environment.metrics is not None else None
-    return external.patience if external is not None else Duration(0)
+    return external.slow_response_allowance if external is not None else Duration(0)
 
 
-def _start_time(environment: EnvironmentDescription) -> Duration:
+def _max_action_time(environment: EnvironmentDescription) -> Duration:
     """Return how long stopping and starting members may take, including remote commands and membership changes."""
-    by_commands = environment.lever_timeout * 3 * len(environment.members) if kind_of(environment).remote else Duration(0)
-    agreed = environment.membership.within if environment.membership else Duration(0)
-    return environment.slowest_act + _LEVER_TIME + by_commands + agreed
+    remote_time = environment.lever_timeout * 3 * len(environment.members) if kind_of(environment).remote else Duration(0)
+    membership_time = environment.membership.within if environment.membership else Duration(0)
+    return environment.max_action_duration + _LEVER_TIMEOUT + remote_time + membership_time
 
 
 def with_deadlines(nodes: tuple[Node, ...], scenario: Scenario, environment: EnvironmentDescription) -> tuple[Node, ...]:
     """Return the nodes with each injection's deadline set to the latest time of its revert in the worst case."""
-    starts, ends = _worst_case(nodes, environment)
+    starts, ends = _worst_case_times(nodes, environment)
     reverted_by = {node.injection: ends[node.id] for node in nodes if isinstance(node, RevertNode)}
     observation = max((objective.observed_for for objective in scenario.objectives), default=Duration(0))
     last = max(ends.values(), default=0) + observation.ns + scenario.rollback.within.ns
@@ -112,19 +118,19 @@ def with_deadlines(nodes: tuple[Node, ...], scenario: Scenario, environment: Env
     )
 
 
-def _worst_case(nodes: tuple[Node, ...], environment: EnvironmentDescription) -> tuple[dict[str, int], dict[str, int]]:
+def _worst_case_times(nodes: tuple[Node, ...], environment: EnvironmentDescription) -> tuple[dict[str, int], dict[str, int]]:
     """Return the start and end time (ns) of each node if every node takes as long as it may."""
-    acting = _start_time(environment).ns
+    action_ns = _max_action_time(environment).ns
     starts: dict[str, int] = {}
     ends: dict[str, int] = {}
     for node in nodes:  # nodes are in dependency order
         starts[node.id] = max((ends[name] for name in node.after), default=0)
         match node:
             case HoldNode():
-                lasting = node.lasting.ns
+                duration_ns = node.lasting.ns
             case UntilNode():
-                lasting = (node.timeout + sample_lag(environment) + _slowness(environment)).ns
+                duration_ns = (node.timeout + sample_lag(environment) + _slow_server_allowance(environment)).ns
             case _:
-                lasting = acting
-        ends[node.id] = starts[node.id] + lasting
+                duration_ns = action_ns
+        ends[node.id] = starts[node.id] + duration_ns
     return starts, ends

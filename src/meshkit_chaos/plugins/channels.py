@@ -1,33 +1,42 @@
 """The public names for writing a notification channel as a plug-in."""
 
-from meshkit_chaos.deliver.action import Action, Again, Delivered, Delivery, Outcome, Receipt, Refused, Unsure
-from meshkit_chaos.deliver.channels.channel import Channel
-from meshkit_chaos.deliver.channels.keys import Address, ChannelKeys, Secret, reference
-from meshkit_chaos.deliver.channels.one_way import OneWay
-from meshkit_chaos.deliver.channels.sender_context import SenderContext
-from meshkit_chaos.deliver.sending import Rate, Rendered, Sender
-from meshkit_chaos.scenario.grammar_values import Line, key, needed
+from meshkit_chaos.config.field_types import Line, optional_key, required_key
+from meshkit_chaos.notify.channels.channel_settings import Channel
+from meshkit_chaos.notify.channels.send_only import SendOnlySender
+from meshkit_chaos.notify.channels.sender_context import SenderContext
+from meshkit_chaos.notify.channels.shared_keys import ChannelKeys, Secret, Url, to_secret_ref
+from meshkit_chaos.notify.delivery_types import (
+    Delivered,
+    Delivery,
+    MaybeDelivered,
+    NotifyAction,
+    Receipt,
+    Rejected,
+    RetryLater,
+    SendOutcome,
+)
+from meshkit_chaos.notify.sender_protocol import RateLimit, RequestPreview, Sender
 
 __all__ = [
-    "Action",
-    "Address",
-    "Again",
     "Channel",
     "ChannelKeys",
     "Delivered",
     "Delivery",
     "Line",
-    "OneWay",
-    "Outcome",
-    "Rate",
+    "MaybeDelivered",
+    "NotifyAction",
+    "RateLimit",
     "Receipt",
-    "Refused",
-    "Rendered",
+    "Rejected",
+    "RequestPreview",
+    "RetryLater",
     "Secret",
+    "SendOnlySender",
+    "SendOutcome",
     "Sender",
     "SenderContext",
-    "Unsure",
-    "key",
-    "needed",
-    "reference",
+    "Url",
+    "optional_key",
+    "required_key",
+    "to_secret_ref",
 ]

@@ -1,15 +1,21 @@
 """Parsing, static checking and evaluation of PromQL over recorded samples, without clocks or I/O."""
 
-from meshkit_chaos.promql.bounds import never_bad, never_good
-from meshkit_chaos.promql.checks import fills_missing, filtering_comparison, range_windows, reach_ns, surely_single
 from meshkit_chaos.promql.errors import EvaluationError, PromQLError, UnsupportedPromQL
-from meshkit_chaos.promql.evaluate import Evaluator, evaluate
-from meshkit_chaos.promql.inputs import Export, Inputs
-from meshkit_chaos.promql.parse import parse
-from meshkit_chaos.promql.series import STALE, Labels, Series, SeriesLike, Storage, is_stale, label, labels_of
+from meshkit_chaos.promql.evaluator import Evaluator, evaluate
+from meshkit_chaos.promql.parser import parse
+from meshkit_chaos.promql.query_results import ManySeries, NoData, Sample, Scalar, Vector, format_labels, to_single_number
+from meshkit_chaos.promql.required_metrics import Export, RequiredMetrics
+from meshkit_chaos.promql.series import STALE, Labels, Series, SeriesLike, Storage, is_stale, label, make_labels
 from meshkit_chaos.promql.settings import EvaluationSettings
-from meshkit_chaos.promql.syntax import Matcher, Query, Selector, names_in
-from meshkit_chaos.promql.value import ManySeries, NoData, Sample, Scalar, Vector, show, single
+from meshkit_chaos.promql.static_analysis import (
+    describe_default_value,
+    describe_filtering_comparison,
+    max_lookback_ns,
+    range_windows,
+    returns_at_most_one_series,
+)
+from meshkit_chaos.promql.syntax_tree import Matcher, Query, Selector, referenced_names
+from meshkit_chaos.promql.value_range import explain_never_bad, explain_never_good
 
 __all__ = [
     "STALE",
@@ -17,13 +23,13 @@ __all__ = [
     "EvaluationSettings",
     "Evaluator",
     "Export",
-    "Inputs",
     "Labels",
     "ManySeries",
     "Matcher",
     "NoData",
     "PromQLError",
     "Query",
+    "RequiredMetrics",
     "Sample",
     "Scalar",
     "Selector",
@@ -32,19 +38,19 @@ __all__ = [
     "Storage",
     "UnsupportedPromQL",
     "Vector",
+    "describe_default_value",
+    "describe_filtering_comparison",
     "evaluate",
-    "fills_missing",
-    "filtering_comparison",
+    "explain_never_bad",
+    "explain_never_good",
+    "format_labels",
     "is_stale",
     "label",
-    "labels_of",
-    "names_in",
-    "never_bad",
-    "never_good",
+    "make_labels",
+    "max_lookback_ns",
     "parse",
     "range_windows",
-    "reach_ns",
-    "show",
-    "single",
-    "surely_single",
+    "referenced_names",
+    "returns_at_most_one_series",
+    "to_single_number",
 ]

@@ -86,7 +86,7 @@ def sqrt(value: float) -> float:
     return NAN if value < 0 else math.sqrt(value)
 
 
-def logarithm(function: Callable[[float], float]) -> Callable[[float], float]:
+def safe_logarithm(function: Callable[[float], float]) -> Callable[[float], float]:
     """Wrap a logarithm so that it returns -Inf for zero and NaN for negative values, instead of raising."""
 
     def log(value: float) -> float:
@@ -103,9 +103,9 @@ MATHS: Final[dict[str, Callable[[float], float]]] = {
     "floor": floor,
     "sgn": sign,
     "exp": exp,
-    "ln": logarithm(math.log),
-    "log2": logarithm(math.log2),
-    "log10": logarithm(math.log10),
+    "ln": safe_logarithm(math.log),
+    "log2": safe_logarithm(math.log2),
+    "log10": safe_logarithm(math.log10),
     "sqrt": sqrt,
 }
 
@@ -130,22 +130,22 @@ def round_to(value: float, nearest: float) -> float:
     return divide(floor(value * inverse + 0.5), inverse)
 
 
-def add_compensated(increment: float, total: float, lost: float) -> tuple[float, float]:
+def add_compensated(increment: float, total: float, compensation: float) -> tuple[float, float]:
     """Perform one step of Kahan-Neumaier summation, and return the new total and compensation."""
     new = total + increment
     if math.isinf(new):
         return new, 0.0
     if abs(total) >= abs(increment):
-        return new, lost + ((total - new) + increment)
-    return new, lost + ((increment - new) + total)
+        return new, compensation + ((total - new) + increment)
+    return new, compensation + ((increment - new) + total)
 
 
 def compensated_sum(values: Iterable[float]) -> float:
     """Sum values with Kahan-Neumaier compensation for rounding errors."""
-    total = lost = 0.0
+    total = compensation = 0.0
     for value in values:
-        total, lost = add_compensated(value, total, lost)
-    return total if math.isinf(total) else total + lost
+        total, compensation = add_compensated(value, total, compensation)
+    return total if math.isinf(total) else total + compensation
 
 
 def mean(values: list[float]) -> float:
@@ -153,10 +153,10 @@ def mean(values: list[float]) -> float:
     total = compensated_sum(values)
     if math.isfinite(total) or not all(map(math.isfinite, values)):
         return total / len(values)
-    running = lost = 0.0
+    running = compensation = 0.0
     for count, value in enumerate(values, start=1):
-        running, lost = add_compensated(value / count - running / count, running, lost)
-    return running + lost
+        running, compensation = add_compensated(value / count - running / count, running, compensation)
+    return running + compensation
 
 
 def variance(values: list[float]) -> float:

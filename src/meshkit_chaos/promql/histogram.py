@@ -9,12 +9,12 @@ from collections.abc import Callable, Iterable
 from typing import Final
 
 from meshkit_chaos.promql.arithmetic import divide
-from meshkit_chaos.promql.labels import without
+from meshkit_chaos.promql.label_sets import drop_labels
+from meshkit_chaos.promql.query_results import Sample
 from meshkit_chaos.promql.series import Labels, label
-from meshkit_chaos.promql.value import Sample
 
 _BOUND: Final = re.compile(r"[+-]?(?:(?:\d+\.?\d*|\.\d+)(?:e[+-]?\d+)?|inf|infinity)", re.IGNORECASE)
-_NOISE: Final = 1e-12  # relative, between adjacent bucket counts
+_ROUNDING_TOLERANCE: Final = 1e-12  # relative, between adjacent bucket counts
 
 Buckets = list[tuple[float, float]]
 """Pairs of upper bound and cumulative count, in ascending order of bound."""
@@ -29,7 +29,7 @@ def histogram_quantile(q: float, samples: Iterable[Sample], *, above: Callable[[
     for sample in samples:
         bound = label(sample.labels, "le")
         if _BOUND.fullmatch(bound):
-            found[without(sample.labels, ("le",))].append((float(bound), sample.value))
+            found[drop_labels(sample.labels, ("le",))].append((float(bound), sample.value))
     return [Sample(labels, bucket_quantile(q, buckets, above=above)) for labels, buckets in found.items()]
 
 
@@ -43,7 +43,7 @@ def bucket_quantile(q: float, buckets: Buckets, *, above: Callable[[float], floa
         return math.nan
     if q < 0 or q > 1:
         return -math.inf if q < 0 else math.inf
-    merged = _rising(_merged(buckets))
+    merged = _make_monotonic(_merge_equal_bounds(buckets))
     if len(merged) < 2 or merged[-1][0] != math.inf or any(math.isnan(count) for _, count in merged):
         return math.nan
     total = merged[-1][1]
@@ -60,7 +60,7 @@ def bucket_quantile(q: float, buckets: Buckets, *, above: Callable[[float], floa
     return start + (end - start) * divide(rank - below, count - below)
 
 
-def _merged(buckets: Buckets) -> Buckets:
+def _merge_equal_bounds(buckets: Buckets) -> Buckets:
     """Sort buckets, and merge those whose bounds are the same number (``1`` and ``1.0``)."""
     counts: dict[float, float] = {}
     for bound, count in sorted(buckets, key=lambda bucket: bucket[0]):
@@ -68,17 +68,17 @@ def _merged(buckets: Buckets) -> Buckets:
     return list(counts.items())
 
 
-def _rising(buckets: Buckets) -> Buckets:
+def _make_monotonic(buckets: Buckets) -> Buckets:
     """Raise each bucket count to at least the previous one. Non-atomic scrapes and rounding can make counts fall."""
     out: Buckets = []
     for bound, count in buckets:
-        if out and (count < out[-1][1] or _nearly(count, out[-1][1])):
+        if out and (count < out[-1][1] or _nearly_equal(count, out[-1][1])):
             out.append((bound, out[-1][1]))
         else:
             out.append((bound, count))
     return out
 
 
-def _nearly(a: float, b: float) -> bool:
+def _nearly_equal(a: float, b: float) -> bool:
     scale = abs(a) + abs(b)
-    return a == b or (math.isfinite(scale) and scale > 0 and abs(a - b) / scale < _NOISE)
+    return a == b or (math.isfinite(scale) and scale > 0 and abs(a - b) / scale < _ROUNDING_TOLERANCE)

@@ -13,7 +13,7 @@ from msgspec import Struct
 
 from meshkit_chaos.promql.pattern import Pattern
 from meshkit_chaos.promql.series import Labels, label
-from meshkit_chaos.promql.syntax import Call, Matcher, Query, Selector, Text, names_in, walk
+from meshkit_chaos.promql.syntax_tree import Call, Matcher, Query, Selector, Text, referenced_names, walk
 from meshkit_chaos.slo.probe import PROBE_SERIES
 
 MEMBER: Final = "member"
@@ -46,13 +46,13 @@ class LabelView:
         """Return the labels that the query sees. PromQL treats an empty value as absent."""
         return tuple(pair for pair in stored if pair[1])
 
-    def values(self, stored: Labels, name: str) -> tuple[str, ...]:
+    def matchable_values(self, stored: Labels, name: str) -> tuple[str, ...]:
         """Return every value by which a matcher on the label ``name`` can select the series."""
         return (label(stored, name),)
 
     def accepts(self, matcher: Matcher, stored: Labels) -> bool:
         """Return whether a series passes a matcher. A negative matcher rejects a series by any of its values."""
-        verdicts = map(matcher.matches, self.values(stored, matcher.name))
+        verdicts = map(matcher.matches, self.matchable_values(stored, matcher.name))
         return any(verdicts) if matcher.op in {"=", "=~"} else all(verdicts)
 
     def selects(self, selector: Selector, stored: Labels) -> bool:
@@ -71,7 +71,7 @@ class PrometheusView(LabelView):
         self._config = config
         self.adds_job = bool(config.jobs)
         nodes = tuple(walk(query.root))
-        self._named = names_in(query) | {node.value for node in nodes if isinstance(node, Text)}
+        self._named = referenced_names(query) | {node.value for node in nodes if isinstance(node, Text)}
         # Probe series have no other label to join on, and `exported_member` only makes sense next to our `member`.
         self._keeps_member = EXPORTED_MEMBER in self._named or any(one.metric in PROBE_SERIES for one in query.selectors)
         replacing = (node.args[3:] for node in nodes if isinstance(node, Call) and node.function == "label_replace")
@@ -107,7 +107,7 @@ class PrometheusView(LabelView):
         if address and any(one.matches(address) and not one.matches(member) for one in self._instance_patterns):
             labels["instance"] = address
 
-    def values(self, stored: Labels, name: str) -> tuple[str, ...]:
+    def matchable_values(self, stored: Labels, name: str) -> tuple[str, ...]:
         """Return every value by which a matcher on the label ``name`` can select the series, including aliases."""
         shown, member = label(self.shown(stored), name), label(stored, MEMBER)
         aliases: tuple[str, ...] = ()

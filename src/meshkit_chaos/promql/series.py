@@ -55,12 +55,12 @@ class Series(Struct, frozen=True):
     values: tuple[float, ...]
 
 
-def labels_of(name: str, labels: Mapping[str, str]) -> Labels:
+def make_labels(name: str, labels: Mapping[str, str]) -> Labels:
     """Return the sorted label set for a metric name and its labels."""
     return tuple(sorted({**labels, "__name__": name}.items()))
 
 
-def is_rule(name: str) -> bool:
+def is_rule_metric(name: str) -> bool:
     """Return whether Prometheus reserves a metric name for recording or alerting rules."""
     return ":" in name or name in ("ALERTS", "ALERTS_FOR_STATE")
 

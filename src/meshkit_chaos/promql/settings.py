@@ -6,7 +6,7 @@ from typing import Literal
 
 from msgspec import Struct
 
-_SECOND = 10**9
+_NS_PER_SECOND = 10**9
 
 
 class EvaluationSettings(Struct, frozen=True, kw_only=True):
@@ -20,8 +20,8 @@ class EvaluationSettings(Struct, frozen=True, kw_only=True):
     """
 
     range_boundaries: Literal["left-open", "closed"] = "left-open"
-    lookback_ns: int = 300 * _SECOND
-    subquery_step_ns: int = 60 * _SECOND
+    lookback_ns: int = 300 * _NS_PER_SECOND
+    subquery_step_ns: int = 60 * _NS_PER_SECOND
     epoch_ns: int = 0
 
     def __post_init__(self) -> None:
@@ -37,4 +37,4 @@ class EvaluationSettings(Struct, frozen=True, kw_only=True):
 
     def unix_seconds(self, at_ns: int) -> float:
         """Convert a time on the storage's clock to Unix seconds."""
-        return (at_ns + self.epoch_ns) / _SECOND
+        return (at_ns + self.epoch_ns) / _NS_PER_SECOND

@@ -13,26 +13,26 @@ from itertools import chain
 from typing import Final
 
 from meshkit_chaos.journal import events as ev
-from meshkit_chaos.judge.phrases import counted
-from meshkit_chaos.judge.pinning import PASTE
+from meshkit_chaos.judge.fault_free_scenario_hint import FAULT_FREE_HINT
 from meshkit_chaos.judge.verdict import InvocationVerdict, Repetition, VerdictName
-from meshkit_chaos.report.decisive import advice, decisive, reason
-from meshkit_chaos.report.escape import one_line
-from meshkit_chaos.report.narrative import roles, tell
+from meshkit_chaos.report.event_descriptions import describe_event, describe_targets
+from meshkit_chaos.report.scenario_summary import explain_scenario_verdict, find_key_measurement, find_scenario_hint
+from meshkit_chaos.report.text_escaping import one_line
 from meshkit_chaos.report.wording import (
-    SIMULATED,
-    SYMBOL,
+    SIMULATED_NOTE,
     URGENCY,
-    WORD,
-    counts,
-    environment_words,
-    exit_meaning,
-    interval,
-    limit,
-    subject_text,
-    torn_down,
+    VERDICT_LABELS,
+    VERDICT_SYMBOLS,
+    count_verdicts,
+    describe_environment_state,
+    describe_exit_code,
+    format_interval,
+    format_limit,
+    format_subject,
     was_simulated,
+    was_torn_down,
 )
+from meshkit_chaos.text_formatting import format_count
 
 _RESET: Final = "\x1b[0m"
 _COLOUR: Final[dict[VerdictName, str]] = {
@@ -42,181 +42,185 @@ _COLOUR: Final[dict[VerdictName, str]] = {
     "invalid": "\x1b[35m",
     "not-run": "\x1b[2m",
 }
-_NARROWEST: Final = 40
-_SHORTEST_NAME: Final = 12
+_MIN_WIDTH: Final = 40
+_MIN_NAME_WIDTH: Final = 12
 _QUOTED_OR_WORD: Final = re.compile(r"(?:`[^`]*`|\S)+")
 _Row = tuple[VerdictName, str, str, str, str, str]  # verdict, label, scenario, time and limit, reason, hint
 
 
-class ConsoleLines:
+class ProgressFormatter:
     """A formatter that turns one run's journal entries, given in order, into console progress lines."""
 
     def __init__(self) -> None:
-        self._began: int | None = None
+        self._started_at: int | None = None
         self._roles: Mapping[str, str] = {}
         self._quiet = False
 
     def line(self, entry: ev.Entry) -> str | None:
         """Return the progress line for a journal entry, without a newline, or None if the entry is too minor to show."""
-        if self._began is None:
-            self._began = entry.t
+        if self._started_at is None:
+            self._started_at = entry.t
         if isinstance(entry.event, ev.RunStarted):
-            self._roles, self._quiet = roles(entry.event.plan), entry.event.plan.quiet
-        told = tell(entry.event, roles_by_node=self._roles, quiet=self._quiet)
+            self._roles, self._quiet = describe_targets(entry.event.plan), entry.event.plan.quiet
+        told = describe_event(entry.event, roles_by_node=self._roles, quiet=self._quiet)
         if told.weight not in ("main", "alarm"):
             return None
         sign = "!" if told.weight == "alarm" else " "
-        return f"{(entry.t - self._began) / 1e9:6.1f}s {sign} {told.word:<10} {told.text}".rstrip()
+        return f"{(entry.t - self._started_at) / 1e9:6.1f}s {sign} {told.word:<10} {told.text}".rstrip()
 
 
-def verdict_table(
+def format_verdict_table(
     invocation: InvocationVerdict, *, colour: bool, width: int, reports: Sequence[tuple[str, str]] = (), recover: str = ""
 ) -> str:
     """Format an invocation's final results for the console, at most ``width`` columns wide (minimum 40).
 
     ``reports``: the name and path of each report that was written. ``recover``: the command that restores a dirty environment.
     """
-    room = max(width, _NARROWEST)
+    columns = max(width, _MIN_WIDTH)
     ordered = sorted(invocation.scenarios, key=lambda repetition: URGENCY[repetition.verdict])
-    rows = [_cells(repetition, invocation=invocation) for repetition in ordered]
-    lines = ["", *_table(rows, room=room, colour=colour), *([""] if rows else [])]
-    lines += _wrapped(_headline(invocation), room=room, paint=invocation.verdict if colour else None)
+    rows = [_build_row(repetition, invocation=invocation) for repetition in ordered]
+    lines = ["", *_format_table(rows, width=columns, colour=colour), *([""] if rows else [])]
+    lines += _wrap(_format_headline(invocation), width=columns, verdict=invocation.verdict if colour else None)
     if invocation.what_if:
-        lines += _wrapped("what-if: evaluated with different thresholds, so this is not a real result", room=room, indent="  ")
-    lines += _wrapped(_tally(invocation), room=room, indent="  ")
-    lines += _wrapped(exit_meaning(invocation), room=room, indent="  ")
-    lines += _wrapped(f"environment {environment_words(invocation.environment, invocation.runs)}", room=room, indent="  ")
+        lines += _wrap("what-if: evaluated with different thresholds, so this is not a real result", width=columns, indent="  ")
+    lines += _wrap(_format_tally(invocation), width=columns, indent="  ")
+    lines += _wrap(describe_exit_code(invocation), width=columns, indent="  ")
+    lines += _wrap(
+        f"environment {describe_environment_state(invocation.environment, invocation.runs)}", width=columns, indent="  "
+    )
     if was_simulated(invocation):
-        lines += _wrapped(SIMULATED, room=room, indent="  ")
-    lines += _wrapped(f"build {subject_text(invocation.subject)}", room=room, indent="  ")
-    if invocation.environment == "dirty" and recover and not torn_down(invocation.runs):
+        lines += _wrap(SIMULATED_NOTE, width=columns, indent="  ")
+    lines += _wrap(f"build {format_subject(invocation.subject)}", width=columns, indent="  ")
+    if invocation.environment == "dirty" and recover and not was_torn_down(invocation.runs):
         lines += ["", f"  clean up first: {one_line(recover)}"]
-    lines += _to_paste(invocation, room=room)
+    lines += _format_suggested_scenario(invocation, width=columns)
     lines += [""] if reports else []
-    lines += [f"  {one_line(name):<12} {one_line(place)}" for name, place in reports]
+    lines += [f"  {one_line(name):<12} {one_line(path)}" for name, path in reports]
     return "\n".join(lines) + "\n"
 
 
-def _to_paste(invocation: InvocationVerdict, *, room: int) -> list[str]:
+def _format_suggested_scenario(invocation: InvocationVerdict, *, width: int) -> list[str]:
     """Return the lines of the fault-free scenario that a hint suggests for an unsteady system, indented for pasting."""
     hints = (finding.hint for run in invocation.runs for finding in run.findings if finding.verdict == "invalid")
-    asked = next((hint.partition(PASTE)[2] for hint in hints if PASTE in hint), "")
-    if not asked:
+    snippet = next((hint.partition(FAULT_FREE_HINT)[2] for hint in hints if FAULT_FREE_HINT in hint), "")
+    if not snippet:
         return []
-    first, *more = _wrapped(one_line(asked), room=room, indent=" " * 6)
-    return ["", *_wrapped(PASTE.strip(), room=room, indent="  "), first[2:], *more]
+    first, *more = _wrap(one_line(snippet), width=width, indent=" " * 6)
+    return ["", *_wrap(FAULT_FREE_HINT.strip(), width=width, indent="  "), first[2:], *more]
 
 
-def _headline(invocation: InvocationVerdict) -> str:
+def _format_headline(invocation: InvocationVerdict) -> str:
     """Return the line with an invocation's overall verdict and its explanation."""
-    return f"{SYMBOL[invocation.verdict]} {WORD[invocation.verdict]}: {one_line(invocation.sentence)}"
+    return f"{VERDICT_SYMBOLS[invocation.verdict]} {VERDICT_LABELS[invocation.verdict]}: {one_line(invocation.sentence)}"
 
 
-def _tally(invocation: InvocationVerdict) -> str:
+def _format_tally(invocation: InvocationVerdict) -> str:
     """Return the number of scenarios per verdict, such as "3 scenarios: 1 fail, 2 pass"."""
-    several = ", ".join(f"{count} {WORD[name].lower()}" for name, count in counts(r.verdict for r in invocation.scenarios))
-    return f"{counted(len(invocation.scenarios), 'scenario')}{f': {several}' if several else ''}"
+    parts = ", ".join(
+        f"{count} {VERDICT_LABELS[name].lower()}" for name, count in count_verdicts(r.verdict for r in invocation.scenarios)
+    )
+    return f"{format_count(len(invocation.scenarios), 'scenario')}{f': {parts}' if parts else ''}"
 
 
-def _cells(repetition: Repetition, *, invocation: InvocationVerdict) -> _Row:
+def _build_row(repetition: Repetition, *, invocation: InvocationVerdict) -> _Row:
     """Return a scenario's cells for the verdict table: verdict, label, name, measured time, reason and hint."""
     runs = tuple(run for run in invocation.runs if run.scenario == repetition.scenario)
-    chosen = decisive(repetition, runs)
-    took = f"{interval(chosen.measured)} (limit {limit(chosen.measured)})" if chosen else ""
-    word = WORD[repetition.verdict].lower() + (" (flaky)" if repetition.flaky else "")
-    why, where = one_line(reason(repetition, runs)), one_line(advice(repetition, runs))
-    return repetition.verdict, word, one_line(repetition.scenario), took, why, where
+    chosen = find_key_measurement(repetition, runs)
+    took = f"{format_interval(chosen.measured)} (limit {format_limit(chosen.measured)})" if chosen else ""
+    word = VERDICT_LABELS[repetition.verdict].lower() + (" (flaky)" if repetition.flaky else "")
+    why, hint = one_line(explain_scenario_verdict(repetition, runs)), one_line(find_scenario_hint(repetition, runs))
+    return repetition.verdict, word, one_line(repetition.scenario), took, why, hint
 
 
-def _table(rows: Iterable[_Row], *, room: int, colour: bool) -> list[str]:
+def _format_table(rows: Iterable[_Row], *, width: int, colour: bool) -> list[str]:
     """Lay out the verdict table's rows in aligned columns within ``width``.
 
     If space is short, names are truncated first, and a reason that does not fit goes on the next line.
     """
-    listed = list(rows)
-    if not listed:
+    all_rows = list(rows)
+    if not all_rows:
         return []
-    word_width = max(_columns(word) for _, word, *_ in listed)
-    took_width = max(_columns(took) for *_, took, _, _ in listed)
-    longest = max(_columns(name) for _, _, name, *_ in listed)
-    name_width = min(longest, room - word_width - took_width - 6)
-    if name_width < min(longest, _SHORTEST_NAME):  # too narrow: move the time below, with the reason
-        listed = [(*row[:3], "", "; ".join(part for part in row[3:5] if part), row[5]) for row in listed]
-        took_width, name_width = 0, min(longest, room - word_width - 6)
+    word_width = max(_display_width(word) for _, word, *_ in all_rows)
+    took_width = max(_display_width(took) for *_, took, _, _ in all_rows)
+    longest = max(_display_width(name) for _, _, name, *_ in all_rows)
+    name_width = min(longest, width - word_width - took_width - 6)
+    if name_width < min(longest, _MIN_NAME_WIDTH):  # too narrow: move the time below, with the reason
+        all_rows = [(*row[:3], "", "; ".join(part for part in row[3:5] if part), row[5]) for row in all_rows]
+        took_width, name_width = 0, min(longest, width - word_width - 6)
     widths = (word_width, name_width, took_width)
-    return [line for row in listed for line in _row(row, widths=widths, room=room, colour=colour)]
+    return [line for row in all_rows for line in _format_row(row, widths=widths, width=width, colour=colour)]
 
 
-def _row(row: _Row, *, widths: tuple[int, int, int], room: int, colour: bool) -> list[str]:
+def _format_row(row: _Row, *, widths: tuple[int, int, int], width: int, colour: bool) -> list[str]:
     """Format one row of the verdict table, with extra lines for a long reason and for the hint."""
-    verdict, word, name, took, reason, where = row
-    head = f"{SYMBOL[verdict]} {_padded(word, widths[0])}"
-    rest = f"{_padded(_cut(name, widths[1]), widths[1])}  {_padded(took, widths[2])}".rstrip()
-    beside = f"{_padded(rest, widths[1] + 2 + widths[2])}  {reason}".rstrip()
-    fits = _columns(head) + 2 + _columns(beside) <= room
-    line = f"{_painted(head, verdict if colour else None)}  {beside if fits else rest}"
-    below = [] if fits else _wrapped(reason, room=room, indent=" " * 4)
-    return [line, *below, *(_wrapped(f"hint: {where}", room=room, indent=" " * 4) if where else [])]
+    verdict, word, name, took, reason, hint = row
+    head = f"{VERDICT_SYMBOLS[verdict]} {_pad(word, widths[0])}"
+    rest = f"{_pad(_truncate(name, widths[1]), widths[1])}  {_pad(took, widths[2])}".rstrip()
+    beside = f"{_pad(rest, widths[1] + 2 + widths[2])}  {reason}".rstrip()
+    fits = _display_width(head) + 2 + _display_width(beside) <= width
+    line = f"{_colourise(head, verdict if colour else None)}  {beside if fits else rest}"
+    below = [] if fits else _wrap(reason, width=width, indent=" " * 4)
+    return [line, *below, *(_wrap(f"hint: {hint}", width=width, indent=" " * 4) if hint else [])]
 
 
-def _painted(text: str, verdict: VerdictName | None) -> str:
+def _colourise(text: str, verdict: VerdictName | None) -> str:
     """Wrap text in the ANSI colour of a verdict, or return it unchanged for None."""
     return f"{_COLOUR[verdict]}{text}{_RESET}" if verdict else text
 
 
-def _wrapped(text: str, *, room: int, indent: str = "", paint: VerdictName | None = None) -> list[str]:
+def _wrap(text: str, *, width: int, indent: str = "", verdict: VerdictName | None = None) -> list[str]:
     """Wrap text to a terminal width, optionally in a verdict's colour. Text in backticks is kept together if it fits."""
     lines, current = [], ""
-    for word in _fitting_words(text, room - len(indent)):
+    for word in _split_words(text, width - len(indent)):
         longer = f"{current} {word}" if current else word
-        if _columns(longer) > room - len(indent):
+        if _display_width(longer) > width - len(indent):
             lines.append(current)
             longer = word
         current = longer
     lines += [current] if current else []
-    return [indent + _painted(line, paint) for line in lines]
+    return [indent + _colourise(line, verdict) for line in lines]
 
 
-def _fitting_words(text: str, room: int) -> Iterable[str]:
+def _split_words(text: str, width: int) -> Iterable[str]:
     """Split text into pieces of at most ``width`` columns: words, backtick spans, or parts of overlong words."""
     whole = (piece.split() for piece in _QUOTED_OR_WORD.findall(text))
-    pieces = ([" ".join(words)] if _columns(" ".join(words)) <= room else words for words in whole)
+    pieces = ([" ".join(words)] if _display_width(" ".join(words)) <= width else words for words in whole)
     for word in chain.from_iterable(pieces):
         rest = word
-        while _columns(rest) > room:
-            head = _head(rest, room)
+        while _display_width(rest) > width:
+            head = _take_prefix(rest, width)
             yield head
             rest = rest[len(head) :]
         yield rest
 
 
-def _columns(text: str) -> int:
+def _display_width(text: str) -> int:
     """Return the number of terminal columns that a text occupies."""
-    return sum(_column(character) for character in text)
+    return sum(_char_width(character) for character in text)
 
 
-def _column(character: str) -> int:
+def _char_width(character: str) -> int:
     """Return the number of terminal columns that a character occupies: 0, 1 or 2."""
     if unicodedata.category(character) in ("Mn", "Me", "Cf"):
         return 0
     return 2 if unicodedata.east_asian_width(character) in ("W", "F") else 1
 
 
-def _head(text: str, width: int) -> str:
+def _take_prefix(text: str, width: int) -> str:
     """Return the longest prefix of a text that fits ``width`` terminal columns, but at least one character."""
     used = 0
     for index, character in enumerate(text):
-        used += _column(character)
+        used += _char_width(character)
         if used > width:
             return text[: max(index, 1)]
     return text
 
 
-def _cut(text: str, width: int) -> str:
+def _truncate(text: str, width: int) -> str:
     """Shorten text to ``width`` terminal columns, ending in an ellipsis if it was cut."""
-    return text if _columns(text) <= width else _head(text, width - 1) + "…"
+    return text if _display_width(text) <= width else _take_prefix(text, width - 1) + "…"
 
 
-def _padded(text: str, width: int) -> str:
+def _pad(text: str, width: int) -> str:
     """Pad text with spaces on the right to ``width`` terminal columns."""
-    return text + " " * max(width - _columns(text), 0)
+    return text + " " * max(width - _display_width(text), 0)

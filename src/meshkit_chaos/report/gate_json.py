@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import Any
 
 from meshkit_chaos.gate.decision import Decision
-from meshkit_chaos.report.jsondoc import SCHEMA_VERSION, documented
-from meshkit_chaos.slo.codec import encode_pretty
+from meshkit_chaos.json_codec import encode_pretty
+from meshkit_chaos.report.verdict_json import SCHEMA_VERSION, build_schema_components
 
 
 def decision_json(decision: Decision) -> bytes:
@@ -16,7 +16,7 @@ def decision_json(decision: Decision) -> bytes:
 
 def decision_schema() -> dict[str, Any]:
     """Return the JSON Schema (2020-12) of a gate decision."""
-    refs, components = documented(Decision)
+    refs, components = build_schema_components(Decision)
     return {
         "$schema": "https://json-schema.org/draft/2020-12/schema",
         "$id": f"urn:meshkit-chaos:decision:{SCHEMA_VERSION}",

@@ -9,88 +9,97 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from typing import Final
 
-from meshkit_chaos.gate.decision import GOOD, Decision, Item
-from meshkit_chaos.judge.phrases import counted
-from meshkit_chaos.report.escape import clipped, markdown, markdown_code, one_line
-from meshkit_chaos.report.gate_words import log_line, name, ordered, released, sign, story
+from meshkit_chaos.gate.decision import PASSING_CODES, Decision, Item
+from meshkit_chaos.report.gate_wording import (
+    describe_candidate,
+    format_log_head,
+    item_details,
+    item_name,
+    item_symbol,
+    sort_items,
+)
+from meshkit_chaos.report.text_escaping import escape_markdown, markdown_code, one_line, truncate
+from meshkit_chaos.text_formatting import format_count
 
-BUDGET: Final = 1_000_000
-SMALLEST_BUDGET: Final = 8_000
-_NOTE: Final = 200
-_CELL: Final = 600
-_TABLE: Final = "| | scenario | reason | since | last good | how to open the gate |\n|---|---|---|---|---|---|"
+MAX_BYTES: Final = 1_000_000
+MIN_BUDGET: Final = 8_000
+_NOTE_RESERVE: Final = 200
+_MAX_CELL_LENGTH: Final = 600
+_TABLE_HEADER: Final = "| | scenario | reason | since | last good | how to open the gate |\n|---|---|---|---|---|---|"
 
 
-def decision_markdown(decision: Decision, *, budget: int = BUDGET) -> str:
+def decision_markdown(decision: Decision, *, budget: int = MAX_BYTES) -> str:
     """Render a gate decision as Markdown of at most ``budget`` bytes. Raises ValueError below ``MIN_BUDGET``."""
-    if budget < SMALLEST_BUDGET:
-        raise ValueError(f"a budget of {budget} bytes is too small; expected {SMALLEST_BUDGET} or more")
-    head = "\n".join(_head(decision))
-    tail = f"Log head: {markdown_code(decision.log_head) if decision.log_head else log_line(decision)}"
-    room = budget - sum(len(part.encode()) + 2 for part in (head, _TABLE, tail)) - _NOTE
-    kept = _fit((_row(item) for item in ordered(decision)), room)
-    room -= sum(len(row.encode()) + 1 for row in kept)
-    left = len(decision.items) - len(kept)
-    more = [] if left else list(_more(decision))
-    kept_more = _fit(more, room)
-    left += len(more) - len(kept_more)
-    note = f"*{counted(left, 'line')} omitted to fit the size limit. The JSON output has all of them.*" if left else ""
-    parts = [head, "\n".join((_TABLE, *kept)), "\n".join(kept_more), note, tail]
+    if budget < MIN_BUDGET:
+        raise ValueError(f"a budget of {budget} bytes is too small; expected {MIN_BUDGET} or more")
+    head = "\n".join(_header_lines(decision))
+    tail = f"Log head: {markdown_code(decision.log_head) if decision.log_head else format_log_head(decision)}"
+    remaining = budget - sum(len(part.encode()) + 2 for part in (head, _TABLE_HEADER, tail)) - _NOTE_RESERVE
+    kept = _take_fitting((_table_row(item) for item in sort_items(decision)), remaining)
+    remaining -= sum(len(row.encode()) + 1 for row in kept)
+    omitted = len(decision.items) - len(kept)
+    more = [] if omitted else list(_detail_lines(decision))
+    kept_more = _take_fitting(more, remaining)
+    omitted += len(more) - len(kept_more)
+    note = (
+        f"*{format_count(omitted, 'line')} omitted to fit the size limit. The JSON output has all of them.*" if omitted else ""
+    )
+    parts = [head, "\n".join((_TABLE_HEADER, *kept)), "\n".join(kept_more), note, tail]
     return "\n\n".join(part for part in parts if part) + "\n"
 
 
-def _head(decision: Decision) -> Iterator[str]:
+def _header_lines(decision: Decision) -> Iterator[str]:
     """Yield the Markdown heading with the gate's result, and the lines that name the build and the policy."""
     answer = "✓ Open" if decision.open else "✗ Blocked"
-    yield f"## {answer}: {_text(decision.sentence)}"
+    yield f"## {answer}: {_escape_cell(decision.sentence)}"
     yield ""
-    yield f"Build: {_text(released(decision))}  "
-    yield f"Policy: {markdown_code(clipped(one_line(decision.policy), 200))} {markdown_code(decision.policy_digest[:12])}"
+    yield f"Build: {_escape_cell(describe_candidate(decision))}  "
+    yield f"Policy: {markdown_code(truncate(one_line(decision.policy), 200))} {markdown_code(decision.policy_digest[:12])}"
 
 
-def _text(text: str, width: int = _CELL) -> str:
+def _escape_cell(text: str, width: int = _MAX_CELL_LENGTH) -> str:
     """Shorten text to one line of at most ``width`` characters, and escape it for Markdown."""
-    return markdown(clipped(one_line(text), width))
+    return escape_markdown(truncate(one_line(text), width))
 
 
-def _row(item: Item) -> str:
+def _table_row(item: Item) -> str:
     """Format a gate item as a row of the Markdown table."""
-    told = dict(story(item))
+    details = dict(item_details(item))
     shadow = " (shadow)" if item.mode == "shadow" else ""
-    about = markdown_code(clipped(name(item), 80)) if item.scenario else _text(name(item))
+    label = markdown_code(truncate(item_name(item), 80)) if item.scenario else _escape_cell(item_name(item))
     cells = (
-        sign(item),
-        f"{about}{shadow}",
-        f"**{item.code}**: {_text(item.sentence)}",
-        _text(told.get("since", "–")),
-        _text(told.get("last good", "–")),
-        markdown(told.get("to open", "–")),  # never clipped, because it holds commands
+        item_symbol(item),
+        f"{label}{shadow}",
+        f"**{item.code}**: {_escape_cell(item.sentence)}",
+        _escape_cell(details.get("since", "–")),
+        _escape_cell(details.get("last good", "–")),
+        escape_markdown(details.get("to open", "–")),  # never clipped, because it holds commands
     )
     return "| " + " | ".join(cells) + " |"
 
 
-def _more(decision: Decision) -> Iterator[str]:
+def _detail_lines(decision: Decision) -> Iterator[str]:
     """Yield the Markdown bullets that follow the table: overrides, comparisons and notes."""
     for use in decision.overrides:
         word = f"rejected ({use.refusal})" if use.refusal else "used"
-        identity = f"; {_text(use.identity)}" if use.identity else ""
-        yield f"- Override {markdown_code(clipped(use.id, 80))} {word}: {_text(use.sentence)}{identity}"
-    for item in ordered(decision):
-        for label, text in story(item):
-            if label == "compared" or (label == "note" and item.code in GOOD):
-                yield f"- {markdown_code(clipped(name(item), 80))} {_text(text)}"
+        identity = f"; {_escape_cell(use.identity)}" if use.identity else ""
+        yield f"- Override {markdown_code(truncate(use.id, 80))} {word}: {_escape_cell(use.sentence)}{identity}"
+    for item in sort_items(decision):
+        for label, text in item_details(item):
+            if label == "compared" or (label == "note" and item.code in PASSING_CODES):
+                yield f"- {markdown_code(truncate(item_name(item), 80))} {_escape_cell(text)}"
     if decision.untested:
-        yield f"- Never seen to fail, so the gate may not detect their failure: {_text(', '.join(decision.untested))}"
+        yield f"- Never seen to fail, so the gate may not detect their failure: {_escape_cell(', '.join(decision.untested))}"
     for note in decision.notes:
-        yield f"- {_text(note)}"
+        yield f"- {_escape_cell(note)}"
 
 
-def _fit(pieces: Iterable[str], room: int) -> list[str]:
+def _take_fitting(lines: Iterable[str], budget: int) -> list[str]:
     """Return the leading lines that fit into ``budget`` bytes, consuming the iterable only as far as needed."""
     kept: list[str] = []
-    for piece in pieces:
-        room -= len(piece.encode()) + 1
-        if room < 0:
+    for line in lines:
+        budget -= len(line.encode()) + 1
+        if budget < 0:
             break
-        kept.append(piece)
+        kept.append(line)
     return kept

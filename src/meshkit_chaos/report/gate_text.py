@@ -5,9 +5,17 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import Final
 
-from meshkit_chaos.gate.decision import GOOD, Decision, Item
-from meshkit_chaos.report.escape import one_line
-from meshkit_chaos.report.gate_words import headline, log_line, name, ordered, released, sign, story
+from meshkit_chaos.gate.decision import PASSING_CODES, Decision, Item
+from meshkit_chaos.report.gate_wording import (
+    describe_candidate,
+    format_headline,
+    format_log_head,
+    item_details,
+    item_name,
+    item_symbol,
+    sort_items,
+)
+from meshkit_chaos.report.text_escaping import one_line
 
 _COLOUR: Final = {True: "\x1b[32;1m", False: "\x1b[31;1m"}
 _RESET: Final = "\x1b[0m"
@@ -15,43 +23,43 @@ _RESET: Final = "\x1b[0m"
 
 def decision_text(decision: Decision, *, colour: bool = False) -> str:
     """Format a gate decision for a terminal: the result, then the blocking items, then the rest."""
-    head = headline(decision)
+    head = format_headline(decision)
     lines = [f"{_COLOUR[decision.open]}{head}{_RESET}" if colour else head]
-    lines.append(f"  build      {released(decision)}")
+    lines.append(f"  build      {describe_candidate(decision)}")
     lines.append(f"  policy     {one_line(decision.policy)} ({decision.policy_digest[:12]})")
-    for item in ordered(decision):
-        lines += _item(item)
-    lines += _overrides(decision)
+    for item in sort_items(decision):
+        lines += _item_lines(item)
+    lines += _override_lines(decision)
     if decision.untested:
         names = ", ".join(map(one_line, decision.untested))
         lines.append(f"  untested   {names}: never seen to fail, so it is not known whether the gate would detect a failure")
     lines += [f"  note       {one_line(note)}" for note in decision.notes]
-    lines.append(f"  log head   {log_line(decision)}")
+    lines.append(f"  log head   {format_log_head(decision)}")
     return "\n".join(lines) + "\n"
 
 
-def _item(item: Item) -> Iterator[str]:
+def _item_lines(item: Item) -> Iterator[str]:
     """Yield the terminal lines for one gate item: its result, followed by indented details."""
     shadow = ", shadow" if item.mode == "shadow" else ""
-    yield f"  {sign(item)} {name(item)} ({item.code}{shadow}): {one_line(item.sentence)}"
-    if item.code not in GOOD or item.notes:
-        for label, text in story(item):
-            first, *others = _ending_with_commands(text, item.commands) if label == "to open" else [text]
+    yield f"  {item_symbol(item)} {item_name(item)} ({item.code}{shadow}): {one_line(item.sentence)}"
+    if item.code not in PASSING_CODES or item.notes:
+        for label, text in item_details(item):
+            first, *others = _split_after_commands(text, item.commands) if label == "to open" else [text]
             yield f"      {label:<9} {first}"
             yield from (f"      {'':<9} {line}" for line in others)
 
 
-def _ending_with_commands(remedy: str, commands: Sequence[str]) -> list[str]:
+def _split_after_commands(remedy: str, commands: Sequence[str]) -> list[str]:
     """Start a new line after each command, so that the command can be copied up to the end of its line."""
     for command in map(one_line, commands):
         remedy = remedy.replace(f"{command}; ", f"{command}\n")
     return remedy.split("\n")
 
 
-def _overrides(decision: Decision) -> Iterator[str]:
+def _override_lines(decision: Decision) -> Iterator[str]:
     """Yield the terminal lines that list the used and rejected overrides of a gate decision."""
     if decision.overrides:
         yield f"  overrides  {one_line(decision.overrides_source)}"
     for use in decision.overrides:
-        told = f"used: {use.sentence}; {use.identity}" if not use.refusal else f"rejected ({use.refusal}): {use.sentence}"
-        yield f"      {one_line(use.id)} {one_line(told)}"
+        status = f"used: {use.sentence}; {use.identity}" if not use.refusal else f"rejected ({use.refusal}): {use.sentence}"
+        yield f"      {one_line(use.id)} {one_line(status)}"

@@ -17,14 +17,22 @@ from xml.etree import ElementTree as ET
 
 from msgspec import Struct
 
-from meshkit_chaos.journal.binaries import simulated
-from meshkit_chaos.judge.phrases import counted
-from meshkit_chaos.judge.verdict import Finding, InvocationVerdict, Repetition, Verdict, VerdictName, worst
-from meshkit_chaos.report.escape import one_line, visible
-from meshkit_chaos.report.wording import ENVIRONMENT, MEANING, OUTCOME, interval, limit, sentence_of, subject_text
+from meshkit_chaos.journal.binary_facts import is_simulated
+from meshkit_chaos.judge.verdict import Finding, InvocationVerdict, Repetition, Verdict, VerdictName, worst_verdict
+from meshkit_chaos.report.text_escaping import escape_unprintable, one_line
+from meshkit_chaos.report.wording import (
+    ENVIRONMENT_STATES,
+    OUTCOME_LABELS,
+    VERDICT_MEANINGS,
+    explain_run_verdict,
+    format_interval,
+    format_limit,
+    format_subject,
+)
+from meshkit_chaos.text_formatting import format_count
 
-_ILLEGAL: Final = re.compile(r"[\x00-\x08\x0b-\x1f\ud800-\udfff\ufffe\uffff]")
-_TYPE: Final[dict[VerdictName, str]] = {
+_XML_ILLEGAL: Final = re.compile(r"[\x00-\x08\x0b-\x1f\ud800-\udfff\ufffe\uffff]")
+_FAILURE_TYPES: Final[dict[VerdictName, str]] = {
     "fail": "objective missed",
     "inconclusive": "inconclusive",
     "invalid": "invalid",
@@ -42,15 +50,15 @@ class _Case(Struct, frozen=True, kw_only=True):
     seconds: float = 0.0
 
 
-def legal(text: str) -> str:
+def to_xml_text(text: str) -> str:
     """Escape or replace the characters that XML does not allow."""
-    return _ILLEGAL.sub("\ufffd", visible(text))
+    return _XML_ILLEGAL.sub("\ufffd", escape_unprintable(text))
 
 
-def qualified(classname: str, *, environment: str = "", cluster: str = "") -> str:
+def qualify_classname(classname: str, *, environment: str = "", cluster: str = "") -> str:
     """Append where a case ran, if known, to its classname: ``leader-killed [etcd-lab-1f0c22ab, cluster=eu-1]``."""
     place = ", ".join(part for part in (environment, cluster and f"cluster={cluster}") if part)
-    return legal(one_line(f"{classname} [{place}]" if place else classname))
+    return to_xml_text(one_line(f"{classname} [{place}]" if place else classname))
 
 
 def junit_xml(invocation: InvocationVerdict, *, durations: Mapping[str, float] | None = None) -> bytes:
@@ -59,10 +67,10 @@ def junit_xml(invocation: InvocationVerdict, *, durations: Mapping[str, float] |
     root = ET.Element("testsuites", name="meshkit-chaos")
     for repetition in _all_scenarios(invocation):
         runs = tuple(run for run in invocation.runs if run.scenario == repetition.scenario)
-        root.append(_suite(repetition, runs=runs, times=times, invocation=invocation))
-    whole = _whole_invocation(invocation, root)
-    if whole:
-        root.append(_plain_suite(whole, classname=_classname("invocation", runs=(), invocation=invocation)))
+        root.append(_scenario_suite(repetition, runs=runs, times=times, invocation=invocation))
+    extra = _invocation_cases(invocation, root)
+    if extra:
+        root.append(_invocation_suite(extra, classname=_classname("invocation", runs=(), invocation=invocation)))
     for count in ("tests", "failures", "errors"):
         root.set(count, str(sum(int(suite.get(count, "0")) for suite in root)))
     root.set("time", f"{sum(float(suite.get('time', '0')) for suite in root):.3f}")
@@ -79,7 +87,7 @@ def _all_scenarios(invocation: InvocationVerdict) -> tuple[Repetition, ...]:
         Repetition(
             scenario=run.scenario,
             title=run.title,
-            verdict=worst((run.verdict, "inconclusive")),
+            verdict=worst_verdict((run.verdict, "inconclusive")),
             sentence="this scenario has a result, but is not listed in the invocation's log",
             runs=(run.run,),
         )
@@ -88,16 +96,16 @@ def _all_scenarios(invocation: InvocationVerdict) -> tuple[Repetition, ...]:
     return (*invocation.scenarios, *unannounced)
 
 
-def _whole_invocation(invocation: InvocationVerdict, root: ET.Element) -> tuple[_Case, ...]:
+def _invocation_cases(invocation: InvocationVerdict, root: ET.Element) -> tuple[_Case, ...]:
     """Return a JUnit case for a problem that no scenario's suite shows: no results, a dirty environment, or no pass."""
     if not len(root):
         return (
             _Case(name="nothing was judged", verdict="inconclusive", headline=f"nothing was evaluated: {invocation.sentence}"),
         )
-    said = any(int(suite.get("failures", "0")) + int(suite.get("errors", "0")) for suite in root)
-    if invocation.environment == "dirty" and not said:
-        return (_Case(name="environment", verdict="invalid", headline=f"environment {ENVIRONMENT['dirty']}"),)
-    if invocation.verdict != "pass" and not said:
+    has_problem = any(int(suite.get("failures", "0")) + int(suite.get("errors", "0")) for suite in root)
+    if invocation.environment == "dirty" and not has_problem:
+        return (_Case(name="environment", verdict="invalid", headline=f"environment {ENVIRONMENT_STATES['dirty']}"),)
+    if invocation.verdict != "pass" and not has_problem:
         return (_Case(name="verdict", verdict=invocation.verdict, headline=invocation.sentence),)
     return ()
 
@@ -108,26 +116,26 @@ def _classname(name: str, *, runs: tuple[Verdict, ...], invocation: InvocationVe
     A scenario without a result takes the environment class from the other runs, so that its cases keep their identity.
     """
     environment = next((run.environment_class for run in (*runs, *invocation.runs) if run.environment_class), "")
-    return qualified(name, environment=environment, cluster=invocation.subject.get("cluster", ""))
+    return qualify_classname(name, environment=environment, cluster=invocation.subject.get("cluster", ""))
 
 
-def _plain_suite(cases: tuple[_Case, ...], *, classname: str) -> ET.Element:
+def _invocation_suite(cases: tuple[_Case, ...], *, classname: str) -> ET.Element:
     """Build the JUnit suite for the cases that concern the whole invocation."""
     suite = ET.Element("testsuite", name="invocation")
     for case in cases:
         suite.append(_case_element(case, classname=classname))
-    return _summed(suite)
+    return _add_totals(suite)
 
 
-def _suite(
+def _scenario_suite(
     repetition: Repetition, *, runs: tuple[Verdict, ...], times: Mapping[str, float], invocation: InvocationVerdict
 ) -> ET.Element:
     """Build a scenario's JUnit suite, with cases for its findings, missing runs, outcome and environment."""
-    suite = ET.Element("testsuite", name=legal(one_line(repetition.scenario)))
-    suite.append(_properties(repetition, runs=runs, invocation=invocation))
+    suite = ET.Element("testsuite", name=to_xml_text(one_line(repetition.scenario)))
+    suite.append(_build_properties(repetition, runs=runs, invocation=invocation))
     cases = (
         *_finding_cases(repetition, runs),
-        *_missing_runs(repetition, runs),
+        *_missing_run_cases(repetition, runs),
         _outcome_case(repetition, runs=runs, times=times),
         *_environment_case(runs),
     )
@@ -138,11 +146,11 @@ def _suite(
         suite.append(_case_element(case, classname=classname))
     out = ET.SubElement(suite, "system-out")
     covered = (repetition.struck.sentence,) if repetition.struck is not None else ()
-    out.text = legal("\n".join((repetition.sentence, *covered, *_informational(runs))))
-    return _summed(suite)
+    out.text = to_xml_text("\n".join((repetition.sentence, *covered, *_informational_lines(runs))))
+    return _add_totals(suite)
 
 
-def _summed(suite: ET.Element) -> ET.Element:
+def _add_totals(suite: ET.Element) -> ET.Element:
     """Set the test, failure and error counts and the total time on a JUnit suite, and return the suite."""
     cases = suite.findall("testcase")
     suite.set("tests", str(len(cases)))
@@ -153,7 +161,7 @@ def _summed(suite: ET.Element) -> ET.Element:
     return suite
 
 
-def _properties(repetition: Repetition, *, runs: tuple[Verdict, ...], invocation: InvocationVerdict) -> ET.Element:
+def _build_properties(repetition: Repetition, *, runs: tuple[Verdict, ...], invocation: InvocationVerdict) -> ET.Element:
     """Build a scenario's JUnit ``<properties>`` element from its verdict, without absolute paths or secrets."""
     values = {
         "title": repetition.title,
@@ -161,28 +169,28 @@ def _properties(repetition: Repetition, *, runs: tuple[Verdict, ...], invocation
         "flaky": "yes" if repetition.flaky else "no",
         "severity": repetition.severity,
         "owner": repetition.owner or "not stated",
-        "subject": subject_text(invocation.subject),
+        "subject": format_subject(invocation.subject),
         "runs": str(len(repetition.runs)),
     }
     if runs:
         values |= {"environment class": runs[0].environment_class, "seed": str(runs[0].seed), "tool": runs[0].tool}
-    if any(simulated(run.binaries) for run in runs):
+    if any(is_simulated(run.binaries) for run in runs):
         values["simulated"] = "yes"
     if invocation.what_if:
         values["what-if"] = "evaluated with different thresholds than the recorded ones"
     holder = ET.Element("properties")
     for name, value in values.items():
-        ET.SubElement(holder, "property", name=name, value=legal(one_line(value)))
+        ET.SubElement(holder, "property", name=name, value=to_xml_text(one_line(value)))
     return holder
 
 
-def _name(finding: Finding) -> str:
+def _case_name(finding: Finding) -> str:
     """Return the JUnit case name for a finding, such as "objective: one-leader"."""
     own = finding.id if finding.id not in ("", finding.about) else ""
-    return legal(one_line(f"{finding.about}: {own}" if own else finding.about))
+    return to_xml_text(one_line(f"{finding.about}: {own}" if own else finding.about))
 
 
-def _informational(runs: Iterable[Verdict]) -> list[str]:
+def _informational_lines(runs: Iterable[Verdict]) -> list[str]:
     """Return one line for each finding of these runs that does not affect the verdict."""
     return [
         f"informational, does not affect the verdict: {finding.id}: {finding.verdict}: {finding.sentence}"
@@ -198,57 +206,57 @@ def _finding_cases(repetition: Repetition, runs: tuple[Verdict, ...]) -> tuple[_
     for run in runs:
         for finding in run.findings:
             if not finding.informational and finding.about in ("objective", "assumption"):
-                grouped.setdefault(_name(finding), []).append((run, finding))
-    cases = [_finding_case(name, repetition=repetition, found=found) for name, found in grouped.items()]
+                grouped.setdefault(_case_name(finding), []).append((run, finding))
+    cases = [_finding_case(name, repetition=repetition, findings=found) for name, found in grouped.items()]
     for objective, verdict in repetition.objectives.items():
-        name = legal(one_line(f"objective: {objective}"))
+        name = to_xml_text(one_line(f"objective: {objective}"))
         if name not in grouped:
-            judged: VerdictName = worst((verdict, "inconclusive"))
-            cases.append(_Case(name=name, verdict=judged, headline=f"{objective}: no run has a finding about this objective"))
+            result: VerdictName = worst_verdict((verdict, "inconclusive"))
+            cases.append(_Case(name=name, verdict=result, headline=f"{objective}: no run has a finding about this objective"))
             grouped[name] = []
     return tuple(cases)
 
 
-def _finding_case(name: str, *, repetition: Repetition, found: list[tuple[Verdict, Finding]]) -> _Case:
+def _finding_case(name: str, *, repetition: Repetition, findings: list[tuple[Verdict, Finding]]) -> _Case:
     """Combine the findings of all repeats about one objective or assumption into one JUnit case.
 
     The verdict comes from the scenario's repeat rules if they cover the finding, and is otherwise the worst of the repeats.
     """
-    own = worst(finding.verdict for _, finding in found)
-    about, identity = found[0][1].about, found[0][1].id
-    joined = repetition.objectives.get(identity, own) if about == "objective" else own
+    own = worst_verdict(finding.verdict for _, finding in findings)
+    about, identity = findings[0][1].about, findings[0][1].id
+    combined = repetition.objectives.get(identity, own) if about == "objective" else own
     if repetition.verdict == "pass" and about != "objective":
-        joined = "pass"  # the repeat rules allow these; the details still list them
-    sentence = next((f.sentence for _, f in found if f.verdict == joined), "")
+        combined = "pass"  # the repeat rules allow these; the details still list them
+    sentence = next((f.sentence for _, f in findings if f.verdict == combined), "")
     if not sentence:  # the verdict came from an assumption, not from this objective
-        deciding = next((sentence_of(run) for run, _ in found if run.verdict == joined), repetition.sentence)
-        sentence = f"{identity} is {joined}: {deciding}"
-    headline = sentence if len(found) == 1 else f"{sentence} ({_tally(found)})"
-    return _Case(name=name, verdict=joined, headline=headline, details=tuple(_repeat_line(*pair) for pair in found))
+        deciding = next((explain_run_verdict(run) for run, _ in findings if run.verdict == combined), repetition.sentence)
+        sentence = f"{identity} is {combined}: {deciding}"
+    headline = sentence if len(findings) == 1 else f"{sentence} ({_format_tally(findings)})"
+    return _Case(name=name, verdict=combined, headline=headline, details=tuple(_repeat_line(*pair) for pair in findings))
 
 
-def _tally(found: list[tuple[Verdict, Finding]]) -> str:
+def _format_tally(findings: list[tuple[Verdict, Finding]]) -> str:
     """Count the findings' verdicts as text, such as "of 3 runs: 2 pass, 1 fail"."""
-    verdicts = [finding.verdict for _, finding in found]
+    verdicts = [finding.verdict for _, finding in findings]
     parts = [f"{verdicts.count(verdict)} {verdict}" for verdict in dict.fromkeys(verdicts)]
-    return f"of {counted(len(found), 'run')}: {', '.join(parts)}"
+    return f"of {format_count(len(findings), 'run')}: {', '.join(parts)}"
 
 
 def _repeat_line(run: Verdict, finding: Finding) -> str:
     """Format one repeat's finding as a line, with its measurement, hint and evidence."""
-    measured = f" [{interval(finding.measured)}, limit {limit(finding.measured)}]" if finding.measured else ""
+    measured = f" [{format_interval(finding.measured)}, limit {format_limit(finding.measured)}]" if finding.measured else ""
     evidence = f" evidence: journal entries {', '.join(map(str, finding.evidence))}" if finding.evidence else ""
     hint = f" hint: {finding.hint}" if finding.hint else ""
     return one_line(f"repeat {run.repeat} (run {run.run}): {finding.verdict}{measured}: {finding.sentence}{hint}{evidence}")
 
 
-def _missing_runs(repetition: Repetition, runs: tuple[Verdict, ...]) -> tuple[_Case, ...]:
+def _missing_run_cases(repetition: Repetition, runs: tuple[Verdict, ...]) -> tuple[_Case, ...]:
     """Return a JUnit error case if any announced run of the scenario has no result."""
     have = {run.run for run in runs}
     missing = [name for name in repetition.runs if name not in have]
     if not missing:
         return ()
-    headline = f"{counted(len(missing), 'scheduled run')} without a result: {', '.join(missing)}"
+    headline = f"{format_count(len(missing), 'scheduled run')} without a result: {', '.join(missing)}"
     return (_Case(name="announced runs", verdict="inconclusive", headline=headline),)
 
 
@@ -259,18 +267,19 @@ def _outcome_case(repetition: Repetition, *, runs: tuple[Verdict, ...], times: M
     """
     took = sum(times.get(run.run, 0.0) for run in runs)
     if not runs:
-        verdict = worst((repetition.verdict, "inconclusive"))
+        verdict = worst_verdict((repetition.verdict, "inconclusive"))
         return _Case(name="outcome", verdict=verdict, headline=f"no run has a result: {repetition.sentence}")
     broken = [run for run in runs if run.outcome != "completed"]
     details = tuple(
-        one_line(f"repeat {run.repeat} (run {run.run}): {OUTCOME[run.outcome]}; {sentence_of(run)}") for run in runs
+        one_line(f"repeat {run.repeat} (run {run.run}): {OUTCOME_LABELS[run.outcome]}; {explain_run_verdict(run)}")
+        for run in runs
     )
     if not broken or repetition.verdict == "pass":
         return _Case(name="outcome", verdict="pass", headline="", details=details, seconds=took)
     first = broken[0]
-    verdict = "not-run" if first.outcome == "not-run" else worst((first.verdict, "inconclusive"))
+    verdict = "not-run" if first.outcome == "not-run" else worst_verdict((first.verdict, "inconclusive"))
     verdict = "inconclusive" if verdict == "fail" else verdict
-    headline = f"{OUTCOME[first.outcome]}: {sentence_of(first)}"
+    headline = f"{OUTCOME_LABELS[first.outcome]}: {explain_run_verdict(first)}"
     return _Case(name="outcome", verdict=verdict, headline=headline, details=details, seconds=took)
 
 
@@ -282,23 +291,29 @@ def _environment_case(runs: tuple[Verdict, ...]) -> tuple[_Case, ...]:
     states = dict.fromkeys(run.environment for run in runs)
     for state in ("dirty", "unknown"):
         if state in states:
-            told = [f.sentence for run in runs for f in run.findings if f.about == "environment" and f.verdict != "pass"]
+            sentences = [f.sentence for run in runs for f in run.findings if f.about == "environment" and f.verdict != "pass"]
             verdict: VerdictName = "invalid" if state == "dirty" else "inconclusive"
-            return (_Case(name="environment", verdict=verdict, headline="; ".join((ENVIRONMENT[state], *dict.fromkeys(told)))),)
-    details = tuple(ENVIRONMENT[state] for state in states)
+            return (
+                _Case(
+                    name="environment",
+                    verdict=verdict,
+                    headline="; ".join((ENVIRONMENT_STATES[state], *dict.fromkeys(sentences))),
+                ),
+            )
+    details = tuple(ENVIRONMENT_STATES[state] for state in states)
     return (_Case(name="environment", verdict="pass", headline="", details=details),) if runs else ()
 
 
 def _case_element(case: _Case, *, classname: str) -> ET.Element:
     """Convert a case to a ``<testcase>`` element, with a ``<failure>`` or ``<error>`` unless it passed."""
     element = ET.Element("testcase", classname=classname, name=case.name, time=f"{max(case.seconds, 0.0):.3f}")
-    body = legal("\n".join(case.details))
+    body = to_xml_text("\n".join(case.details))
     if case.verdict == "pass":
         if body:
             ET.SubElement(element, "system-out").text = body
         return element
-    headline = legal(one_line(case.headline)) or MEANING[case.verdict]
+    headline = to_xml_text(one_line(case.headline)) or VERDICT_MEANINGS[case.verdict]
     kind = "failure" if case.verdict == "fail" else "error"
-    problem = ET.SubElement(element, kind, message=headline, type=_TYPE[case.verdict])
+    problem = ET.SubElement(element, kind, message=headline, type=_FAILURE_TYPES[case.verdict])
     problem.text = f"{headline}\n{body}" if body else headline
     return element

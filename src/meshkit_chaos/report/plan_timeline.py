@@ -1,21 +1,31 @@
-"""A plan as people read it: what happens when, to whom, and how it is undone. Pure."""
+"""Format a run's plan as a text timeline: what happens when, to which members, and how it is reverted."""
 
 from __future__ import annotations
 
 from meshkit_chaos.faults import CATALOGUE, ParameterValue
-from meshkit_chaos.judge.phrases import counted, say_moment
-from meshkit_chaos.plan import AdjustNode, HoldNode, InjectNode, LeftOutNode, Node, Plan, RevertNode, UntilNode, target_words
-from meshkit_chaos.scenario.kinds.table import is_deployed
+from meshkit_chaos.plan import (
+    AdjustNode,
+    HoldNode,
+    InjectNode,
+    Node,
+    OmittedFaultNode,
+    Plan,
+    RevertNode,
+    UntilNode,
+    describe_target,
+)
+from meshkit_chaos.scenario.kinds.registry import is_deployed
 from meshkit_chaos.slo import Duration, Objective
+from meshkit_chaos.text_formatting import format_count, format_injection_offset
 
 
 def timeline(plan: Plan) -> str:
-    """Instants are the earliest ones; waits for a condition make all that follows later."""
+    """Format a plan as a text timeline. Times are the earliest possible, because waiting for a condition adds delay."""
     scenario = plan.scenario
     steady = scenario.steady_state
     waited = f", waiting up to {steady.within} for such a period" if steady.within.ns else ""
-    moment = say_moment(plan.moment.ns, plan.window.ns)
-    members = counted(len(plan.capabilities.members), "member")
+    moment = format_injection_offset(plan.moment.ns, plan.injection_window.ns)
+    members = format_count(len(plan.capabilities.members), "member")
     out = [
         f"{scenario.id}: {scenario.title}",
         f"  environment  {plan.environment.name} ({plan.environment.kind}, {members})",
@@ -51,16 +61,18 @@ def timeline(plan: Plan) -> str:
 def _reach(plan: Plan) -> str:
     if plan.quiet:
         return "no faults are injected"
-    return f"blast radius {counted(plan.blast_radius, 'member')} at a time"
+    return f"blast radius {format_count(plan.blast_radius, 'member')} at a time"
 
 
 def _begin(plan: Plan) -> str:
+    """Return the timeline's first entry, which either deploys the members or attaches to a running system."""
     if not is_deployed(plan.environment):
         return f"  {'attach':<11} to the running system; nothing is deployed"
     return f"  {'deploy':<11} every member, until ready"
 
 
 def _starts(plan: Plan) -> dict[str, int]:
+    """Return the earliest start of each plan node by its id, in nanoseconds after the first step starts."""
     ends: dict[str, int] = {}
     starts: dict[str, int] = {}
     for node in plan.nodes:
@@ -74,6 +86,7 @@ def _clock(ns: int) -> str:
 
 
 def _say(node: Node, plan: Plan) -> str:
+    """Describe one step of the plan, such as an injection, a wait or a revert, in one line."""
     match node:
         case InjectNode():
             fault = CATALOGUE[node.step.fault].given(node.step.parameters)
@@ -82,7 +95,7 @@ def _say(node: Node, plan: Plan) -> str:
             when = "in a later step" if undone else "during the rollback"
             given = "".join(f" {name}={_value(value)}" for name, value in node.step.parameters.items())
             undone_by = f"reverted with {undo} {when}, or after {node.deadline} at the latest"
-            return f"{fault.kind} {target_words(node)}{given} [{node.id}]; {undone_by}"
+            return f"{fault.kind} {describe_target(node)}{given} [{node.id}]; {undone_by}"
         case AdjustNode(step=step):
             ramp = step.ramp
             assert ramp is not None
@@ -93,7 +106,7 @@ def _say(node: Node, plan: Plan) -> str:
             return f"wait until {node.indicator} is {node.state}, at most {node.timeout}"
         case RevertNode():
             return f"revert {node.injection}"
-        case LeftOutNode():
+        case OmittedFaultNode():
             return f"skip the {'undo of ' if node.undo else ''}{node.fault} [{node.injection}]"
 
 
@@ -102,6 +115,7 @@ def _value(value: ParameterValue) -> str:
 
 
 def _verified(plan: Plan) -> str:
+    """Return a clause that lists the indicators that must be good after the rollback, or "" if there are none."""
     names = plan.scenario.rollback.verify
     return f" and {', '.join(names)} good" if names else ""
 

@@ -10,23 +10,23 @@ from functools import lru_cache
 
 from markupsafe import Markup, escape
 
-from meshkit_chaos.report.escape import visible
+from meshkit_chaos.report.text_escaping import escape_unprintable
 
 
 def element(tag: str, *children: Markup | str, **attributes: object) -> Markup:
     """Build an SVG element, escaping text children. ``class_`` becomes ``class``, and ``_`` in names becomes a hyphen."""
-    parts = [_attribute(name, _plain(value)) for name, value in attributes.items() if value is not None]
-    inside = "".join(child if isinstance(child, Markup) else escape(visible(child)) for child in children)
+    parts = [_format_attribute(name, _format_value(value)) for name, value in attributes.items() if value is not None]
+    inside = "".join(child if isinstance(child, Markup) else escape(escape_unprintable(child)) for child in children)
     return Markup(f"<{tag}{''.join(parts)}>{inside}</{tag}>")  # noqa: S704  # every part is escaped above
 
 
 @lru_cache(maxsize=512)  # the same classes and positions repeat often
-def _attribute(name: str, value: str) -> str:
+def _format_attribute(name: str, value: str) -> str:
     """Format an escaped SVG attribute with a leading space, converting its Python name to the SVG name."""
-    return f' {name.rstrip("_").replace("_", "-")}="{escape(visible(value))}"'
+    return f' {name.rstrip("_").replace("_", "-")}="{escape(escape_unprintable(value))}"'
 
 
-def _plain(value: object) -> str:
+def _format_value(value: object) -> str:
     """Format an attribute value, with at most six significant digits for a float."""
     if isinstance(value, float):
         return f"{value:.6g}"
@@ -49,12 +49,12 @@ def rect(x: float, width: float, *, y: float, height: float, class_: str, title:
     return element("rect", *tip, x=percent(x), width=percent(max(width, 0.0)), y=y, height=height, class_=class_)
 
 
-def vertical(x: float, *, top: float, bottom: float, class_: str) -> Markup:
+def vertical_line(x: float, *, top: float, bottom: float, class_: str) -> Markup:
     """Build a vertical SVG line at ``x`` percent, from ``top`` to ``bottom`` pixels."""
     return element("line", x1=percent(x), x2=percent(x), y1=top, y2=bottom, class_=class_)
 
 
-def horizontal(x1: float, x2: float, *, y: float, class_: str) -> Markup:
+def horizontal_line(x1: float, x2: float, *, y: float, class_: str) -> Markup:
     """Build a horizontal SVG line from ``x1`` to ``x2`` percent, at ``y`` pixels."""
     return element("line", x1=percent(x1), x2=percent(x2), y1=y, y2=y, class_=class_)
 

@@ -8,15 +8,15 @@ from typing import Final
 from msgspec import Struct
 
 from meshkit_chaos.journal.record import FaultWindow
-from meshkit_chaos.report.axis import TimeAxis
-from meshkit_chaos.report.plot import PlotMark
+from meshkit_chaos.report.chart_axes import TimeAxis
+from meshkit_chaos.report.indicator_plot import PlotMark
 
-_MOST: Final = 5
-_AIR: Final = 0.15
-_ROUND: Final = 5 * 10**9
+_MAX_RANGES: Final = 5
+_MARGIN_SHARE: Final = 0.15
+_AROUND_INJECTION_NS: Final = 5 * 10**9
 
 
-class Part(Struct, frozen=True, kw_only=True):
+class ZoomRange(Struct, frozen=True, kw_only=True):
     """A named time range to zoom to. ``start`` and ``end`` are seconds from the first injection, as text."""
 
     name: str
@@ -24,29 +24,35 @@ class Part(Struct, frozen=True, kw_only=True):
     end: str
 
 
-def parts(windows: Sequence[FaultWindow], marks: Sequence[PlotMark], *, axis: TimeAxis) -> tuple[Part, ...]:
+def find_zoom_ranges(windows: Sequence[FaultWindow], marks: Sequence[PlotMark], *, axis: TimeAxis) -> tuple[ZoomRange, ...]:
     """Return zoom ranges within the axis for the first few faults and recoveries, and ±5 s around the first injection."""
     faults = [(one.intended, axis.end if one.reverted is None else one.reverted) for one in windows]
-    named = [("fault" if len(faults) == 1 else f"fault {number}", *span) for number, span in enumerate(faults[:_MOST], start=1)]
-    back = {(mark.acted[0], mark.hi): mark.name for mark in marks if mark.hi is not None and mark.hi > mark.acted[1]}
-    one = len(back) == 1
-    named += [
-        ("convergence" if one else name, start, end) for (start, end), name in list(back.items())[:_MOST] if end is not None
+    named = [
+        ("fault" if len(faults) == 1 else f"fault {number}", *span) for number, span in enumerate(faults[:_MAX_RANGES], start=1)
     ]
-    found = [_part(name, start - _air(start, end), end + _air(start, end), axis=axis) for name, start, end in named]
+    recoveries = {(mark.acted[0], mark.hi): mark.name for mark in marks if mark.hi is not None and mark.hi > mark.acted[1]}
+    one = len(recoveries) == 1
+    named += [
+        ("convergence" if one else name, start, end)
+        for (start, end), name in list(recoveries.items())[:_MAX_RANGES]
+        if end is not None
+    ]
+    found = [
+        _clamp_range(name, start - _margin(start, end), end + _margin(start, end), axis=axis) for name, start, end in named
+    ]
     if faults:
-        found.append(_part("±5 s", faults[0][0] - _ROUND, faults[0][0] + _ROUND, axis=axis))
+        found.append(_clamp_range("±5 s", faults[0][0] - _AROUND_INJECTION_NS, faults[0][0] + _AROUND_INJECTION_NS, axis=axis))
     return tuple(part for part in found if part is not None)
 
 
-def _air(start: int, end: int) -> int:
+def _margin(start: int, end: int) -> int:
     """Return the padding in ns to add to each side of a zoom range."""
-    return round(max(end - start, 10**8) * _AIR)
+    return round(max(end - start, 10**8) * _MARGIN_SHARE)
 
 
-def _part(name: str, start: int, end: int, *, axis: TimeAxis) -> Part | None:
+def _clamp_range(name: str, start: int, end: int, *, axis: TimeAxis) -> ZoomRange | None:
     """Return a zoom range clamped to the axis, or None if it would be empty or cover the whole axis."""
     start, end = max(start, axis.start), min(end, axis.end)
     if end <= start or (start, end) == (axis.start, axis.end):
         return None
-    return Part(name=name, start=f"{(start - axis.zero) / 1e9:.3f}", end=f"{(end - axis.zero) / 1e9:.3f}")
+    return ZoomRange(name=name, start=f"{(start - axis.zero) / 1e9:.3f}", end=f"{(end - axis.zero) / 1e9:.3f}")

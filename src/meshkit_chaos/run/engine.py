@@ -11,30 +11,30 @@ from collections.abc import Awaitable, Callable, Coroutine
 from typing import Any, Final
 
 from meshkit_chaos.clock import Clock
-from meshkit_chaos.environments.gateway import watch_gateway
+from meshkit_chaos.environments.gateway_watch import watch_gateway
 from meshkit_chaos.environments.protocol import Environment
 from meshkit_chaos.errors import ChaosError, JournalUnwritable
 from meshkit_chaos.faults import CATALOGUE, MemberState
-from meshkit_chaos.indicators import Facts
+from meshkit_chaos.indicators import JournalFacts
 from meshkit_chaos.journal import events as ev
 from meshkit_chaos.journal.store import Journal
-from meshkit_chaos.measure.watch import IndicatorReading
-from meshkit_chaos.plan import STEADY_WITHIN, Plan, UntilNode
-from meshkit_chaos.run import commands as do
-from meshkit_chaos.run.acting import Actor
-from meshkit_chaos.run.deaths import Deaths
-from meshkit_chaos.run.live_indicators import NO_LAG, Sight
-from meshkit_chaos.run.machine import State, excused, step
+from meshkit_chaos.measure.guard_rail_state import IndicatorReading
+from meshkit_chaos.plan import STEADY_STATE_TIMEOUT, Plan, UntilNode
+from meshkit_chaos.run import state_machine_messages as do
+from meshkit_chaos.run.fault_executor import FaultExecutor
+from meshkit_chaos.run.live_indicators import NO_LAG, LiveIndicators
+from meshkit_chaos.run.member_deaths import DeathDetector
+from meshkit_chaos.run.observation_periods import revert_outage_waits, stay_outage_waits
 from meshkit_chaos.run.prerequisites import check_prerequisites
-from meshkit_chaos.run.sampling import FLUSH_EVERY_S, Measuring, SampleOutlet, Sampling
-from meshkit_chaos.run.steadying import Steadying, awaited
-from meshkit_chaos.run.undoing import compared, deployed_anew
-from meshkit_chaos.run.watching import after_undo, tolerated
-from meshkit_chaos.scenario.kinds.table import kind_of
+from meshkit_chaos.run.sample_collection import FLUSH_EVERY_S, RunSampler, SampleCollector, SampleSink
+from meshkit_chaos.run.state_machine import State, expected_unavailable, step
+from meshkit_chaos.run.steady_state_monitor import SteadyStateMonitor, startup_indicators
+from meshkit_chaos.run.undo_and_verification import compare_with_fingerprint, ignore_digests
+from meshkit_chaos.scenario.kinds.registry import kind_of
 from meshkit_chaos.slo import Duration
 
-_HEAR_S: Final = 0.01
-_BEFORE_EFFECTS: Final = (ev.FaultIntended, ev.DeployIntended)
+_SIGNAL_GRACE_S: Final = 0.01
+_WRITE_AHEAD_EVENTS: Final = (ev.FaultIntended, ev.DeployIntended)
 
 
 CollectLogs = Callable[[], Awaitable[list[ev.LogCollected | ev.ProblemNoted]]]
@@ -54,7 +54,7 @@ class Engine:
         clock: Clock,
         *,
         deploys: bool,
-        make_sampler: Callable[[], Sampling],
+        make_sampler: Callable[[], RunSampler],
         collect_logs: CollectLogs | None = None,
         find_leaks: Callable[[], list[ev.SecretLeaked]] = list,
         flush_every_s: float = FLUSH_EVERY_S,
@@ -65,66 +65,69 @@ class Engine:
         self._clock = clock
         self._collect_logs = collect_logs
         self._find_leaks = find_leaks
-        self._facts = Facts(journal.opening)
+        self._facts = JournalFacts(journal.opening)
         journal.follow(self._facts.add)
         self._state = State(plan=plan, deploys=deploys)
         self._inputs: asyncio.Queue[tuple[do.Input, int]] = asyncio.Queue()
-        self._acting: set[asyncio.Task[None]] = set()
-        self._undoing: set[asyncio.Task[None]] = set()
+        self._action_tasks: set[asyncio.Task[None]] = set()
+        self._cleanup_tasks: set[asyncio.Task[None]] = set()
         self._timers: list[asyncio.TimerHandle] = []
-        self._actor = Actor(plan, environment, clock, fact=self.fact, tell=self._tell)
-        outlet = SampleOutlet(
-            record=self._append, keep=journal.write_block, lose=self._lose_record, broke=self._background_broke
+        self._executor = FaultExecutor(plan, environment, clock, emit=self.emit, notify=self._notify)
+        outlet = SampleSink(
+            record=self._append,
+            keep=journal.write_block,
+            on_unwritable=self._on_journal_error,
+            on_error=self._on_background_error,
         )
-        self._measuring = Measuring(make_sampler, self._sight_of, outlet, flush_every_s=flush_every_s)
-        self._steadying = Steadying(
-            indicators=awaited(plan.scenario),
+        self._collector = SampleCollector(make_sampler, self._build_live_indicators, outlet, flush_every_s=flush_every_s)
+        self._steady_state = SteadyStateMonitor(
+            indicators=startup_indicators(plan.scenario),
             clock=clock,
-            sight=lambda: self._measuring.sight,
-            arrived=self._samples_arrived,
-            fact=self.fact,
-            tell=self._tell,
+            live_indicators=lambda: self._collector.live_indicators,
+            await_samples=self._await_samples,
+            emit=self.emit,
+            notify=self._notify,
         )
         self._before: dict[str, MemberState] | None = None
-        self._deaths: Deaths | None = None
-        self._unheard: dict[str, tuple[str, ...]] = {}
-        self._lost = ""
+        self._deaths: DeathDetector | None = None
+        self._pending_intents: dict[str, tuple[str, ...]] = {}
+        self._journal_error = ""
         self._outcome: ev.Outcome | None = None
 
     async def run(self) -> ev.Outcome:
         """Drive the state machine until the run ends, and return its outcome."""
-        self._tell(do.Begin())
+        self._notify(do.Begin())
         try:
             if not self._state.deploys:
-                self._start_measuring()
+                self._start_sampling()
             while self._outcome is None:
-                given, now = await self._inputs.get()
-                self._state, commands = step(self._state, given, now)
-                if isinstance(given, ev.FaultIntended):
-                    self._unheard.pop(given.node, None)
+                message, now = await self._inputs.get()
+                self._state, commands = step(self._state, message, now)
+                if isinstance(message, ev.FaultIntended):
+                    self._pending_intents.pop(message.node, None)
                 for command in commands:
-                    self._perform(command)
+                    self._dispatch(command)
         finally:
             await self._stop_all()
         return self._outcome
 
     @property
-    def over(self) -> bool:
+    def finished(self) -> bool:
         """Whether the run has ended, after which nothing may be written to its journal."""
         return self._outcome is not None
 
-    def fact(self, event: ev.AnyEvent, *, sync: bool = False) -> None:
+    def emit(self, event: ev.AnyEvent, *, sync: bool = False) -> None:
         """Append an event to the journal and pass it to the state machine, unless the run has finished.
 
         An intent that cannot be recorded raises JournalUnwritable. Any other event still reaches the state machine.
         """
-        if self.over and isinstance(event, _BEFORE_EFFECTS):
+        if self.finished and isinstance(event, _WRITE_AHEAD_EVENTS):
             raise JournalUnwritable("the run has finished, so no action can be added to its journal")
         if isinstance(event, ev.FaultIntended) and CATALOGUE[event.fault].excuses:
-            self._unheard[event.node] = event.members
+            self._pending_intents[event.node] = event.members
             if self._deaths is not None:
-                self._deaths.expect(event.members)
-        if not self.over:
+                self._deaths.expect_fault(event.members)
+        if not self.finished:
             self._inputs.put_nowait((event, self._append(event, sync=sync)))
 
     def _append(self, event: ev.AnyEvent, *, sync: bool = False) -> int:
@@ -132,13 +135,13 @@ class Engine:
 
         A failed write aborts the run, and raises JournalUnwritable only for a fault or deployment intent.
         """
-        must_be_on_disk = isinstance(event, _BEFORE_EFFECTS)
-        if self._lost and must_be_on_disk:
-            raise JournalUnwritable(self._lost)
+        must_be_on_disk = isinstance(event, _WRITE_AHEAD_EVENTS)
+        if self._journal_error and must_be_on_disk:
+            raise JournalUnwritable(self._journal_error)
         try:
             return self._journal.append(event, sync=sync).t
         except JournalUnwritable as error:
-            self._lose_record(error)
+            self._on_journal_error(error)
             if must_be_on_disk:
                 raise
         try:  # the reserved disk space has just been released
@@ -146,255 +149,262 @@ class Engine:
         except JournalUnwritable:
             return self._clock.monotonic_ns()
 
-    def _lose_record(self, error: JournalUnwritable) -> None:
+    def _on_journal_error(self, error: JournalUnwritable) -> None:
         """Release the journal's reserved space, and report the first failed write to the state machine."""
-        if not self._lost:
-            self._lost = f"{error.message} ({error.hint})"
+        if not self._journal_error:
+            self._journal_error = f"{error.message} ({error.hint})"
             self._journal.release_reserve()
-            self._tell(do.RecordLost(self._lost))
+            self._notify(do.JournalLost(self._journal_error))
 
-    def _tell(self, given: do.Input) -> None:
+    def _notify(self, message: do.Input) -> None:
         """Queue an input for the state machine without recording it in the journal."""
-        self._inputs.put_nowait((given, self._clock.monotonic_ns()))
+        self._inputs.put_nowait((message, self._clock.monotonic_ns()))
 
-    def _perform(self, command: do.Command) -> None:  # noqa: C901, PLR0912  # one case per command
+    def _dispatch(self, command: do.Command) -> None:  # noqa: C901, PLR0912  # one case per command
         """Execute a command of the state machine, in a background task if it needs to wait."""
         match command:
             case do.Write():
                 self._append(command.event)
             case do.Deploy():
-                self._act(self._deploy())
+                self._start_action(self._deploy())
             case do.CheckPrerequisites():
-                self._act(self._check_prerequisites())
+                self._start_action(self._check_prerequisites())
             case do.CheckSteadyState():
-                self._act(self._steadying.check(command))
+                self._start_action(self._steady_state.check_baseline(command))
             case do.AwaitSteadyState():
-                self._act(self._steadying.again(command))
+                self._start_action(self._steady_state.await_steady_state(command))
             case do.TakeFingerprint():
-                self._act(self._take_fingerprint())
+                self._start_action(self._take_fingerprint())
             case do.SetTimer():
                 self._set_timer(command)
             case do.Inject():
-                self._act(self._actor.inject(command))
+                self._start_action(self._executor.inject(command))
             case do.Adjust():
-                self._act(self._actor.adjust(command.node))
+                self._start_action(self._executor.adjust(command.node))
             case do.AwaitCondition():
-                self._act(self._await_condition(command.node))
+                self._start_action(self._await_condition(command.node))
             case do.AwaitSettled():
-                self._act(self._steadying.settled(command))
+                self._start_action(self._steady_state.settled(command))
             case do.StopActing():
-                self._undo(self._stopped(self._cancel_acts()))
+                self._start_cleanup(self._await_cancelled(self._cancel_actions()))
             case do.Revert():
-                self._undo(self._actor.revert(command))
+                self._start_cleanup(self._executor.revert(command))
             case do.Verify():
-                self._undo(self._verify())
-            case do.LookLast():
-                self._undo(self._look_last())
+                self._start_cleanup(self._verify_rollback())
+            case do.ObserveFinalState():
+                self._start_cleanup(self._observe_final_state())
             case do.Teardown():
-                self._undo(self._teardown())
+                self._start_cleanup(self._teardown())
             case do.Finish():
-                self._undo(self._finish(command.outcome))
+                self._start_cleanup(self._finish(command.outcome))
 
-    def _act(self, work: Coroutine[Any, Any, None]) -> None:
+    def _start_action(self, work: Coroutine[Any, Any, None]) -> None:
         """Start a task that is cancelled if the run aborts."""
-        self._start(work, self._acting)
+        self._start_task(work, self._action_tasks)
 
-    def _undo(self, work: Coroutine[Any, Any, None]) -> None:
+    def _start_cleanup(self, work: Coroutine[Any, Any, None]) -> None:
         """Start a task, such as a revert or teardown, that keeps running if the run aborts."""
-        self._start(work, self._undoing)
+        self._start_task(work, self._cleanup_tasks)
 
-    def _start(self, work: Coroutine[Any, Any, None], among: set[asyncio.Task[None]]) -> None:
+    def _start_task(self, work: Coroutine[Any, Any, None], tasks: set[asyncio.Task[None]]) -> None:
         """Start a task, and keep it in ``tasks`` until it ends."""
         task = asyncio.create_task(work)
-        among.add(task)
-        task.add_done_callback(lambda done: self._ended(done, among))
+        tasks.add(task)
+        task.add_done_callback(lambda done: self._on_task_done(done, tasks))
 
-    def _ended(self, task: asyncio.Task[None], among: set[asyncio.Task[None]]) -> None:
+    def _on_task_done(self, task: asyncio.Task[None], tasks: set[asyncio.Task[None]]) -> None:
         """Remove a finished task from ``tasks``. If it raised an exception, record that and abort the run."""
-        among.discard(task)
+        tasks.discard(task)
         if task.cancelled() or (error := task.exception()) is None:
             return
         reason = str(error) if isinstance(error, ChaosError) else f"{type(error).__name__}: {error}"
         self._append(ev.ProblemNoted(where="engine", message=reason))
-        if among is self._acting:
-            self._tell(do.EngineFailed(reason))
+        if tasks is self._action_tasks:
+            self._notify(do.EngineFailed(reason))
         else:
             self._outcome = "aborted"  # the cleanup itself failed: leave the journal open for the watchdog
-            self._tell(do.EngineFailed(reason))
+            self._notify(do.EngineFailed(reason))
 
-    def _cancel_acts(self) -> set[asyncio.Task[None]]:
+    def _cancel_actions(self) -> set[asyncio.Task[None]]:
         """Cancel all action tasks and return them.
 
         This must happen in the same loop iteration that records the abort, or a ready task could still write its intent.
         """
-        stopping = set(self._acting)
+        stopping = set(self._action_tasks)
         for task in stopping:
             task.cancel()
         return stopping
 
-    async def _stopped(self, stopping: set[asyncio.Task[None]]) -> None:
+    async def _await_cancelled(self, tasks: set[asyncio.Task[None]]) -> None:
         """Wait until the cancelled tasks have ended, so that no intent can follow, and notify the state machine.
 
         The watchdog handles a task that never ends.
         """
-        if stopping:
-            await asyncio.wait(stopping)
-        self._tell(do.ActingStopped())
+        if tasks:
+            await asyncio.wait(tasks)
+        self._notify(do.ActingStopped())
 
     def _set_timer(self, command: do.SetTimer) -> None:
         delay = max(0, command.at - self._clock.monotonic_ns()) / 1e9
         loop = asyncio.get_running_loop()
-        self._timers.append(loop.call_later(delay, self._tell, do.TimerFired(command.name)))
+        self._timers.append(loop.call_later(delay, self._notify, do.TimerFired(command.name)))
 
     async def _deploy(self) -> None:
         """Deploy the environment, record the intent and the outcome, and start sampling."""
         deadline = self._clock.monotonic_ns() + self._plan.limit.ns
-        self.fact(
+        self.emit(
             ev.DeployIntended(marker=self._environment.marker, data=self._environment.data_folder, deadline=deadline),
             sync=True,
         )
         try:
             members = await self._environment.deploy()
         except ChaosError as error:
-            self.fact(ev.DeployFailed(reason=error.with_hint))
+            self.emit(ev.DeployFailed(reason=error.with_hint))
             return
-        self._start_measuring()
-        self.fact(ev.DeployDone(members=members))
+        self._start_sampling()
+        self.emit(ev.DeployDone(members=members))
 
-    def _start_measuring(self) -> None:
+    def _start_sampling(self) -> None:
         """Start the sampler and the background watchers for members, the gateway and runner stalls."""
-        self._measuring.start(
+        self._collector.start(
             self._watch_members,
-            lambda: watch_gateway(self._environment, self.fact),
-            lambda: self._actor.stalls.watch(self._append),
+            lambda: watch_gateway(self._environment, self.emit),
+            lambda: self._executor.stalls.watch(self._append),
         )
 
-    def _sight_of(self, sampler: Sampling) -> Sight:
+    def _build_live_indicators(self, sampler: RunSampler) -> LiveIndicators:
         """Build the live view of the scenario's indicators on top of a sampler."""
-        return Sight(
+        return LiveIndicators(
             self._plan.scenario,
             sampler.recorder,
             self._facts,
-            tripped=self._guard_tripped,
-            changed=self._changed,
+            on_trip=self._on_guard_tripped,
+            on_change=self._on_indicator_changed,
             lag=self._plan.sample_lag,
             patience=self._patience,
-            trouble=sampler.trouble,
-            hasten=sampler.hasten,
+            trouble=sampler.current_problem,
+            hasten=sampler.set_accelerated,
         )
 
-    def _background_broke(self, error: BaseException) -> None:
+    def _on_background_error(self, error: BaseException) -> None:
         """Abort the run because a background task raised an exception."""
-        self._tell(do.EngineFailed(f"{type(error).__name__}: {error}"))
+        self._notify(do.EngineFailed(f"{type(error).__name__}: {error}"))
 
     def _held(self) -> frozenset[str]:
         """Return the members that an active fault has stopped or may crash.
 
         This includes intents that the state machine has not yet received, because their levers may already have acted.
         """
-        return excused(self._state).union(*self._unheard.values())
+        return expected_unavailable(self._state).union(*self._pending_intents.values())
 
-    def _changed(self, reading: IndicatorReading) -> None:
+    def _on_indicator_changed(self, reading: IndicatorReading) -> None:
         self._append(ev.IndicatorChanged(indicator=reading.indicator, state=reading.state, detail=reading.detail))
 
-    def _guard_tripped(self, indicator: str, detail: str) -> None:
-        self.fact(ev.GuardTripped(indicator=indicator, detail=detail))
+    def _on_guard_tripped(self, indicator: str, detail: str) -> None:
+        self.emit(ev.GuardTripped(indicator=indicator, detail=detail))
 
     async def _check_prerequisites(self) -> None:
         """Check the prerequisites, enable the guard rails, and report the result to the state machine."""
-        held = await check_prerequisites(self._plan, self._environment, self._measuring.sight, self._clock, fact=self.fact)
+        held = await check_prerequisites(
+            self._plan, self._environment, self._collector.live_indicators, self._clock, emit=self.emit
+        )
         if held:  # a system that has just started needs time to reach its steady state, which the baseline then checks
-            await self._steadying.good(STEADY_WITHIN)
+            await self._steady_state.good(STEADY_STATE_TIMEOUT)
         if not self._plan.quiet:  # guard rails exist to end faults, so a run without faults is observed to its end
-            self._measuring.sight.guard()
-        self._tell(do.PrerequisitesSettled(held))
+            self._collector.live_indicators.enable_guard_rails()
+        self._notify(do.PrerequisitesResult(held))
 
     @property
     def _patience(self) -> Duration:
         """How long to wait for a slow external metrics server."""
         metrics = self._plan.environment.metrics
-        return metrics.external.patience if metrics is not None and metrics.external is not None else NO_LAG
+        return metrics.external.slow_response_allowance if metrics is not None and metrics.external is not None else NO_LAG
 
-    async def _samples_arrived(self) -> None:
+    async def _await_samples(self) -> None:
         """Wait for samples that a slow metrics server has not delivered within its usual lag."""
-        seen = self._clock.monotonic_ns() - self._plan.sample_lag.ns - 2 * self._plan.round_every.ns
-        await self._measuring.sight.arrived(seen, within=self._patience)
+        cutoff = self._clock.monotonic_ns() - self._plan.sample_lag.ns - 2 * self._plan.round_every.ns
+        await self._collector.live_indicators.wait_for_samples(cutoff, within=self._patience)
 
     async def _take_fingerprint(self) -> None:
         """Record the state of all members before the first fault, and start detecting deaths."""
         self._before = await self._environment.observe()
-        self._deaths = Deaths(self._before)
-        self.fact(ev.FingerprintTaken(when="before", members=self._before), sync=True)
+        self._deaths = DeathDetector(self._before)
+        self.emit(ev.FingerprintTaken(when="before", members=self._before), sync=True)
 
     async def _await_condition(self, node_id: str) -> None:
         """Wait for the indicator condition of an ``until`` node, and record whether it was met."""
         node = next(node for node in self._plan.nodes if node.id == node_id)
         assert isinstance(node, UntilNode)
-        met, detail = await self._measuring.sight.until(
+        met, detail = await self._collector.live_indicators.until(
             node.indicator, node.state, after=self._clock.monotonic_ns(), within=node.timeout
         )
-        self.fact(ev.ConditionDone(node=node_id, met=met, detail=detail))
+        self.emit(ev.ConditionDone(node=node_id, met=met, detail=detail))
 
-    async def _verify(self) -> None:
+    async def _verify_rollback(self) -> None:
         """Wait, up to the rollback's time limit, until the members and indicators are restored. Record the result."""
-        if not self._state.abort and self._measuring.started:
-            await self._samples_arrived()
-        await self._actor.outlast(self._before)
+        if not self._state.abort and self._collector.started:
+            await self._await_samples()
+        await self._executor.undo_late_effects(self._before)
         within = self._plan.scenario.rollback.within
         until = self._clock.monotonic_ns() + within.ns
-        if not self._state.abort and self._measuring.started:
-            sight = self._measuring.sight
-            watched = tolerated(self._plan) | after_undo(self._plan, sight.last_good(), sight.undos())
-            await self._steadying.outages_ended(watched, until=until)
-        await self._look_at_members()
+        if not self._state.abort and self._collector.started:
+            live = self._collector.live_indicators
+            watched = stay_outage_waits(self._plan) | revert_outage_waits(self._plan, live.last_good(), live.revert_times())
+            await self._steady_state.wait_for_outages_to_end(watched, until=until)
+        await self._check_members()
         while True:
             await self._await_verified_indicators(until)
-            after, different = await self._compared()  # the wait took time, and the verdict must reflect the current state
+            (
+                after,
+                different,
+            ) = await self._compare_with_fingerprint()  # the wait took time, and the verdict must reflect the current state
             if not different or self._before is None or self._clock.monotonic_ns() >= until:
                 break
             await asyncio.sleep(0.05)  # a member may serve, learn that another one leads, and restart
-        if after is not None and self._note_deaths(after, self._held()):  # deaths during the wait for indicators
-            after, different = await self._compared()
+        if after is not None and self._record_deaths(after, self._held()):  # deaths during the wait for indicators
+            after, different = await self._compare_with_fingerprint()
         if after is not None:
-            self.fact(ev.FingerprintTaken(when="after", members=after))
-        self.fact(ev.EnvironmentVerified(clean=not different, differences=different), sync=True)
+            self.emit(ev.FingerprintTaken(when="after", members=after))
+        self.emit(ev.EnvironmentVerified(clean=not different, differences=different), sync=True)
 
-    async def _look_last(self) -> None:
+    async def _observe_final_state(self) -> None:
         """End a run without faults: wait for late samples and ongoing outages, then observe the members once more."""
-        await self._samples_arrived()
+        await self._await_samples()
         until = self._clock.monotonic_ns() + self._plan.scenario.rollback.within.ns
-        await self._steadying.outages_ended(tolerated(self._plan), until=until)
-        await self._look_at_members()
-        self._tell(do.LookedLast())
+        await self._steady_state.wait_for_outages_to_end(stay_outage_waits(self._plan), until=until)
+        await self._check_members()
+        self._notify(do.FinalStateObserved())
 
-    async def _compared(self) -> tuple[dict[str, MemberState] | None, tuple[str, ...]]:
+    async def _compare_with_fingerprint(self) -> tuple[dict[str, MemberState] | None, tuple[str, ...]]:
         """Return the current member states, and how they differ from the fingerprint before the faults.
 
         In a persistent environment, targeted members must also be ready. In one that is torn down, the objectives cover that.
         """
-        ready = None if self._state.deploys else self._plan.environment.ready_of
-        return await compared(self._environment, self._before, ready=ready, touched=self._actor.touched)
+        ready = None if self._state.deploys else self._plan.environment.readiness_check_of
+        return await compare_with_fingerprint(
+            self._environment, self._before, ready=ready, touched=self._executor.targeted_members
+        )
 
     async def _await_verified_indicators(self, until: int) -> None:
         """Wait until the indicators in ``rollback.verify`` are good, or until the monotonic time ``until``."""
         now = self._clock.monotonic_ns()
         left = Duration(max(0, until - now))
-        if self._measuring.started:
-            sight = self._measuring.sight
+        if self._collector.started:
+            live = self._collector.live_indicators
             names = self._plan.scenario.rollback.verify
-            await asyncio.gather(*(sight.until_good(name, after=now, within=left) for name in names))
+            await asyncio.gather(*(live.wait_until_good(name, after=now, within=left) for name in names))
 
     async def _teardown(self) -> None:
         """Stop sampling, collect the members' logs, and tear down the environment."""
-        await self._measuring.stop()
+        await self._collector.stop()
         deadline = self._clock.monotonic_ns() + kind_of(self._plan.environment).teardown_within.ns
-        self.fact(ev.TeardownIntended(marker=self._environment.marker, deadline=deadline), sync=True)
-        for logged in await self._logs():
+        self.emit(ev.TeardownIntended(marker=self._environment.marker, deadline=deadline), sync=True)
+        for logged in await self._try_collect_logs():
             self._append(logged)
         left = await self._environment.teardown()
-        self.fact(ev.TeardownDone(left=left), sync=True)
+        self.emit(ev.TeardownDone(left=left), sync=True)
 
-    async def _logs(self) -> list[ev.LogCollected | ev.ProblemNoted]:
+    async def _try_collect_logs(self) -> list[ev.LogCollected | ev.ProblemNoted]:
         """Collect the members' logs. A failure is returned as an event, so that it cannot prevent the teardown."""
         try:
             return await self._collect_logs() if self._collect_logs is not None else []
@@ -403,49 +413,51 @@ class Engine:
 
     async def _finish(self, outcome: ev.Outcome) -> None:
         """Stop sampling, record any leaked secrets, and write the journal's final entry."""
-        await self._measuring.stop()
-        await asyncio.sleep(_HEAR_S)  # handle a signal that arrived while the teardown blocked this thread
+        await self._collector.stop()
+        await asyncio.sleep(_SIGNAL_GRACE_S)  # handle a signal that arrived while the teardown blocked this thread
         for leaked in self._find_leaks():
             self._append(leaked)
         self._outcome = "aborted" if self._state.abort else outcome
         self._append(ev.RunFinished(outcome=self._outcome), sync=True)
-        self._tell(do.TimerFired("over"))  # wake the loop
+        self._notify(do.TimerFired("over"))  # wake the loop
 
     async def _watch_members(self) -> None:
         """Poll the members in the background, to detect any that exit without an active fault."""
         while True:
             await asyncio.sleep(kind_of(self._plan.environment).look_every_s)
             if self._state.stage not in ("verifying", "tearing", "over"):
-                await self._look_at_members()
+                await self._check_members()
 
-    async def _look_at_members(self) -> None:
+    async def _check_members(self) -> None:
         """Observe the members once, update the evidence of active faults, and record unexpected deaths."""
         if self._deaths is None:
             return
-        held, revision = self._held(), self._actor.revision
-        seen = (await compared(self._environment, self._before))[0] or {}  # a failed observation proves nothing
-        if seen:
-            self._actor.look_again(revision, seen)
-        self._note_deaths(seen, held | self._held())
+        under_fault, revision = self._held(), self._executor.revision
+        states = (await compare_with_fingerprint(self._environment, self._before))[
+            0
+        ] or {}  # a failed observation proves nothing
+        if states:
+            self._executor.add_observation(revision, states)
+        self._record_deaths(states, under_fault | self._held())
 
-    def _note_deaths(self, seen: dict[str, MemberState], held: frozenset[str]) -> bool:
+    def _record_deaths(self, states: dict[str, MemberState], under_fault: frozenset[str]) -> bool:
         """Record the members that died, and return whether one of them was in fact redeployed from outside.
 
         After a redeployment, binaries and configurations are no longer compared with the fingerprint.
         """
-        died = tuple(self._deaths.look(seen, held)) if self._deaths is not None else ()
+        died = tuple(self._deaths.detect(states, under_fault)) if self._deaths is not None else ()
         for event in died:
-            self.fact(event)
-        deployed = any(event.detail.startswith(ev.DEPLOYED) for event in died)
+            self.emit(event)
+        deployed = any(event.detail.startswith(ev.REDEPLOYED) for event in died)
         if deployed and self._before is not None:
-            self._before = deployed_anew(self._before)
+            self._before = ignore_digests(self._before)
         return deployed
 
     async def _stop_all(self) -> None:
         """Cancel all timers and tasks, stop sampling, and wait for the tasks to end."""
         for timer in self._timers:
             timer.cancel()
-        await self._measuring.stop()
-        for task in self._acting | self._undoing:
+        await self._collector.stop()
+        for task in self._action_tasks | self._cleanup_tasks:
             task.cancel()
-        await asyncio.gather(*self._acting, *self._undoing, return_exceptions=True)
+        await asyncio.gather(*self._action_tasks, *self._cleanup_tasks, return_exceptions=True)

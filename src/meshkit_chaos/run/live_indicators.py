@@ -13,11 +13,11 @@ from typing import Final, Literal, Protocol
 
 from msgspec.structs import replace
 
-from meshkit_chaos.indicators import SCRAPE, Facts, Follower, IndicatorPoint, Sampled, probes_of
-from meshkit_chaos.indicators.following import without_lost
-from meshkit_chaos.indicators.rounds import held_during
+from meshkit_chaos.indicators import SCRAPE, IndicatorPoint, IndicatorTracker, JournalFacts, RoundStorage, probes_by_name
+from meshkit_chaos.indicators.indicator_tracker import drop_lost_points
+from meshkit_chaos.indicators.round_completeness import unavailable_during
 from meshkit_chaos.journal.samples import Round
-from meshkit_chaos.measure.watch import IndicatorReading, Watch
+from meshkit_chaos.measure.guard_rail_state import GuardRailState, IndicatorReading
 from meshkit_chaos.scenario.model import Scenario
 from meshkit_chaos.slo import Duration, Indicator
 
@@ -27,10 +27,10 @@ NO_LAG: Final = Duration(0)
 class Hasten(Protocol):
     """A callback that switches faster sampling of a source on or off."""
 
-    def __call__(self, source: str, *, wanted: bool) -> None: ...
+    def __call__(self, source: str, *, enabled: bool) -> None: ...
 
 
-class Sight:
+class LiveIndicators:
     """Evaluates the indicators as samples arrive, checks the guard rails, and lets callers wait for a state.
 
     ``facts``: the journal so far. ``on_trip``: called once for each guard rail that trips. ``on_change``: called whenever an
@@ -41,27 +41,27 @@ class Sight:
     def __init__(
         self,
         scenario: Scenario,
-        sampled: Sampled,
-        facts: Facts,
+        sampled: RoundStorage,
+        facts: JournalFacts,
         *,
-        tripped: Callable[[str, str], None],
-        changed: Callable[[IndicatorReading], None] = lambda _: None,
+        on_trip: Callable[[str, str], None],
+        on_change: Callable[[IndicatorReading], None] = lambda _: None,
         lag: Duration = NO_LAG,
         patience: Duration = NO_LAG,
         trouble: Callable[[str], str] = lambda _: "",
         hasten: Hasten | None = None,
     ) -> None:
         self._sampled, self._facts = sampled, facts
-        self._tripped, self._told, self._trouble = tripped, changed, trouble
-        self._guards = [Watch(indicator=guard.indicator, bad_for=guard.bad_for) for guard in scenario.guard_rails]
-        self._guarding = False
+        self._on_trip, self._told, self._trouble = on_trip, on_change, trouble
+        self._guards = [GuardRailState(indicator=guard.indicator, bad_for=guard.bad_for) for guard in scenario.guard_rails]
+        self._guards_enabled = False
         self._settle = max((objective.settle.ns for objective in scenario.objectives), default=0)
-        probes = probes_of(scenario.indicators)
+        probes = probes_by_name(scenario.indicators)
         self._indicators = {indicator.name: indicator for indicator in scenario.indicators}
-        self._followers = {indicator.name: Follower(indicator, probes) for indicator in scenario.indicators}
+        self._followers = {indicator.name: IndicatorTracker(indicator, probes) for indicator in scenario.indicators}
         self._lag, self._patience = lag, patience
         self.points: dict[str, list[IndicatorPoint]] = {name: [] for name in self._indicators}
-        self._changed = asyncio.Event()
+        self._new_round = asyncio.Event()
         self._hasten, self._bad = hasten, set[str]()
 
     def on_round(self, round_: Round) -> None:
@@ -72,31 +72,33 @@ class Sight:
             point = follower.at(self._sampled, round_, self._facts)
             if point is None:
                 continue
-            seen = self.points[name]
-            seen.append(point)
-            if len(seen) == 1 or seen[-2].state != point.state:
-                self._told(reading_of(self._indicators[name], point))
-                self._pace(name, follower, bad=point.state == "bad")
+            history = self.points[name]
+            history.append(point)
+            if len(history) == 1 or history[-2].state != point.state:
+                self._told(build_reading(self._indicators[name], point))
+                self._adjust_sampling_rate(name, follower, bad=point.state == "bad")
             if any(guard.indicator == name for guard in self._guards):
-                reading = reading_of(self._indicators[name], point)
-                self._feed_guards(replace(reading, silent=point.state == "unknown" and self._silent(follower, round_)))
-        changed, self._changed = self._changed, asyncio.Event()
+                reading = build_reading(self._indicators[name], point)
+                self._feed_guards(
+                    replace(reading, silent=point.state == "unknown" and self._has_unresponsive_members(follower, round_))
+                )
+        changed, self._new_round = self._new_round, asyncio.Event()
         changed.set()
 
-    def _pace(self, name: str, follower: Follower, *, bad: bool) -> None:
+    def _adjust_sampling_rate(self, name: str, follower: IndicatorTracker, *, bad: bool) -> None:
         """Sample the sources of a state indicator more often while it is bad."""
         if self._hasten is None or self._indicators[name].kind != "state":
             return
         self._bad = self._bad | {name} if bad else self._bad - {name}
-        closely = {source for one in self._bad for source in self._followers[one].sources}
+        fast_sources = {source for one in self._bad for source in self._followers[one].sources}
         for source in follower.sources:
-            self._hasten(source, wanted=source in closely)
+            self._hasten(source, enabled=source in fast_sources)
 
-    def guard(self) -> None:
+    def enable_guard_rails(self) -> None:
         """Start checking the guard rails. They are off at first, so that a system that is starting up trips none."""
-        self._guarding = True
+        self._guards_enabled = True
 
-    def _silent(self, follower: Follower, round_: Round) -> bool:
+    def _has_unresponsive_members(self, follower: IndicatorTracker, round_: Round) -> bool:
         """Return whether a member without an active fault failed to answer the scrape.
 
         A broken probe is our own problem, and does not count.
@@ -105,49 +107,51 @@ class Sight:
             return False
         scraped = (round_,) if round_.source == SCRAPE else self._sampled.rounds_of(SCRAPE)[-1:]
         return any(
-            not one.doubt and one.failed.keys() - held_during(self._facts.windows, one.start, one.end) for one in scraped
+            not one.doubt and one.failed.keys() - unavailable_during(self._facts.windows, one.start, one.end) for one in scraped
         )
 
     def _feed_guards(self, reading: IndicatorReading) -> None:
         """Pass a reading to its indicator's guard rails, if they are enabled, and report any that trip."""
-        if not self._guarding:
+        if not self._guards_enabled:
             return
         for index, guard in enumerate(self._guards):
             if guard.indicator != reading.indicator or guard.tripped:
                 continue
-            fed = self._guards[index] = guard.fed(reading)
+            fed = self._guards[index] = guard.advance(reading)
             if fed.tripped:
-                self._tripped(fed.indicator, fed.detail)
+                self._on_trip(fed.indicator, fed.detail)
 
     def last(self, indicator: str) -> IndicatorReading:
         """Return an indicator's latest reading, with any problem that keeps its source from delivering more."""
         source = self._followers[indicator].source
-        trouble = f": {said}" if (said := self._trouble(source)) else ""
+        trouble = f": {problem}" if (problem := self._trouble(source)) else ""
         if not self.points[indicator]:
             return IndicatorReading(indicator=indicator, state="unknown", detail=f"no sample from {source!r} yet{trouble}")
-        reading = reading_of(self._indicators[indicator], self.points[indicator][-1])
+        reading = build_reading(self._indicators[indicator], self.points[indicator][-1])
         return IndicatorReading(
             indicator=indicator, state=reading.state, detail=f"{reading.detail}{trouble}", tick=reading.tick
         )
 
     def last_good(self) -> dict[str, int]:
         """Return the monotonic time at which each indicator was last good, or 0 if it never was."""
-        return {name: max((one.end for one in seen if one.state == "good"), default=0) for name, seen in self.points.items()}
+        return {
+            name: max((one.end for one in history if one.state == "good"), default=0) for name, history in self.points.items()
+        }
 
-    def undos(self) -> list[int]:
+    def revert_times(self) -> list[int]:
         """Return the monotonic times at which reverts began."""
         return [one.revert_intended for one in self._facts.windows if one.revert_intended is not None]
 
-    async def arrived(self, until: int, *, within: Duration) -> None:
+    async def wait_for_samples(self, until: int, *, within: Duration) -> None:
         """Wait at most ``within`` for an external metrics server to deliver its scrapes up to the time ``until``."""
         if self._lag == NO_LAG or all(follower.source != SCRAPE for follower in self._followers.values()):
             return
         with suppress(TimeoutError):
             async with asyncio.timeout(within.seconds):
                 while all(round_.tick < until for round_ in self._sampled.rounds_of(SCRAPE)[-1:]):
-                    await self._changed.wait()
+                    await self._new_round.wait()
 
-    async def until_good(self, indicator: str, *, after: int, within: Duration) -> tuple[bool, str]:
+    async def wait_until_good(self, indicator: str, *, after: int, within: Duration) -> tuple[bool, str]:
         """Wait for an indicator to be good. Return whether it was in time, and a description of the last reading."""
         return await self.until(indicator, "good", after=after, within=within)
 
@@ -160,18 +164,20 @@ class Sight:
         with suppress(TimeoutError):
             async with asyncio.timeout((within + lag).seconds):
                 checked = 0
-                while self._met(indicator, state, after=after, skip=checked) is None:
+                while self._find_first_point(indicator, state, after=after, skip=checked) is None:
                     checked = len(self.points[indicator])
-                    await self._changed.wait()
-        met = self._met(indicator, state, after=after)
+                    await self._new_round.wait()
+        met = self._find_first_point(indicator, state, after=after)
         if met is None and lag != NO_LAG:  # a slow server may deliver a timely sample late
-            await self.arrived(after + within.ns, within=self._patience)
-            met = self._met(indicator, state, after=after, by=after + within.ns)
+            await self.wait_for_samples(after + within.ns, within=self._patience)
+            met = self._find_first_point(indicator, state, after=after, by=after + within.ns)
         if met is None:
             return False, f"{indicator} was not {state} within {within}: {self.last(indicator).detail}"
-        return True, reading_of(self._indicators[indicator], met).detail
+        return True, build_reading(self._indicators[indicator], met).detail
 
-    def _met(self, indicator: str, state: str, *, after: int, by: int | None = None, skip: int = 0) -> IndicatorPoint | None:
+    def _find_first_point(
+        self, indicator: str, state: str, *, after: int, by: int | None = None, skip: int = 0
+    ) -> IndicatorPoint | None:
         """Return an indicator's first point with ``state`` that began at or after ``after``, or None.
 
         Several points may arrive at once, and all are considered. ``by`` is the latest tick, and ``skip`` the number already
@@ -185,7 +191,7 @@ class Sight:
     async def settled(self, *, after: int) -> None:
         """Wait until every indicator has been good for the longest settle time, up to a round from ``after`` on."""
         while not all(self._has_settled(points, after) for points in self.points.values()):
-            await self._changed.wait()
+            await self._new_round.wait()
 
     def _has_settled(self, points: Sequence[IndicatorPoint], after: int) -> bool:
         """Return whether the points end with a good streak of the settle time whose last point began from ``after`` on."""
@@ -196,36 +202,38 @@ class Sight:
         """Wait at most ``within`` for one of the indicators not to be good since ``since``. Return whether that happened."""
         with suppress(TimeoutError):
             async with asyncio.timeout(within.seconds):
-                while all(self._good_since(name, since) for name in indicators):
-                    await self._changed.wait()
+                while all(self._is_good_since(name, since) for name in indicators):
+                    await self._new_round.wait()
                 return True
         return False
 
-    def _good_since(self, indicator: str, since: int) -> bool:
+    def _is_good_since(self, indicator: str, since: int) -> bool:
         """Return whether an indicator has been good since a time. A single lost round is ignored: it hides no outage."""
-        seen = list(takewhile(lambda one: one.start >= since, reversed(self.points[indicator])))
-        return all(one.state == "good" or one.lost for one in seen) and not any(a.lost and b.lost for a, b in pairwise(seen))
+        points = list(takewhile(lambda one: one.start >= since, reversed(self.points[indicator])))
+        return all(one.state == "good" or one.lost for one in points) and not any(
+            a.lost and b.lost for a, b in pairwise(points)
+        )
 
-    def good_since(self, indicator: str, since: int, *, least: int = 2) -> tuple[bool, str]:
+    def check_good_since(self, indicator: str, since: int, *, least: int = 2) -> tuple[bool, str]:
         """Return whether an indicator was good in every round since a time, and an explanation.
 
         At least ``least`` rounds are required.
         """
-        seen: Sequence[IndicatorPoint] = [point for point in self.points[indicator] if point.start >= since]
-        seen = without_lost(seen) if least else seen
-        wrong = next((point for point in seen if point.state != "good"), None)
+        points: Sequence[IndicatorPoint] = [point for point in self.points[indicator] if point.start >= since]
+        points = drop_lost_points(points) if least else points
+        wrong = next((point for point in points if point.state != "good"), None)
         if wrong is not None:
-            return False, f"{indicator} was {wrong.state}: {reading_of(self._indicators[indicator], wrong).detail}"
-        if len(seen) < least:
-            rounds = "1 sample" if seen else "no sample"
+            return False, f"{indicator} was {wrong.state}: {build_reading(self._indicators[indicator], wrong).detail}"
+        if len(points) < least:
+            rounds = "1 sample" if points else "no sample"
             return (
                 False,
                 f"{indicator} has {rounds} in the baseline; at least {least} are needed: raise `steady_state.for`",
             )
-        return True, f"{indicator} was good in all {len(seen)} samples"
+        return True, f"{indicator} was good in all {len(points)} samples"
 
 
-def reading_of(indicator: Indicator, point: IndicatorPoint) -> IndicatorReading:
+def build_reading(indicator: Indicator, point: IndicatorPoint) -> IndicatorReading:
     """Convert an indicator's point to a reading with a human-readable description of its value."""
     word = "its increase since the previous sample" if indicator.kind == "event" else "its value"
     detail = point.reason if point.value is None else f"{word} is {point.value:g}; expected {indicator.band}"

@@ -13,30 +13,30 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 
 from meshkit_chaos.clock import Clock, boot_id
-from meshkit_chaos.environments.kinds.driver import StandingEnvironment, driver_of
-from meshkit_chaos.environments.leaks import find_leaks, hiding
-from meshkit_chaos.environments.logs import LOGS
-from meshkit_chaos.environments.opening import open_environment
+from meshkit_chaos.environments.kinds.driver import StandingEnvironment, load_driver
+from meshkit_chaos.environments.loader import open_environment
+from meshkit_chaos.environments.member_logs import LOGS
 from meshkit_chaos.environments.registry import environment_folder
+from meshkit_chaos.environments.secret_leaks import build_event_redactor, find_leaks
 from meshkit_chaos.environments.state import (
     Quarantine,
-    forget_open_run,
-    leased,
+    clear_open_run,
+    hold_lease,
     lift_quarantine,
-    open_run,
-    quarantine,
-    quarantined,
+    load_open_run,
+    load_quarantine,
+    save_quarantine,
 )
 from meshkit_chaos.errors import CannotRun, JournalDamaged, JournalUnwritable
 from meshkit_chaos.journal import events as ev
-from meshkit_chaos.journal.record import Record, fault_windows, outstanding
+from meshkit_chaos.journal.record import Record, fault_windows, outstanding_faults
 from meshkit_chaos.journal.store import Journal, read_journal
-from meshkit_chaos.run.restoring import UNDO_WITHIN_NS, Restoring
-from meshkit_chaos.scenario.kinds.table import is_deployed, kind_of
+from meshkit_chaos.run.member_restoration import UNDO_TIMEOUT_NS, MemberRestorer
+from meshkit_chaos.scenario.kinds.registry import is_deployed, kind_of
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Undone:
+class RecoveryResult:
     """The result of rolling back a run or recovering an environment.
 
     ``acted``: whether there was anything to do. ``left``: the remaining problems, empty if everything is restored.
@@ -48,12 +48,12 @@ class Undone:
     unwritten: tuple[str, ...] = ()
 
     @property
-    def whole(self) -> bool:
+    def members_restored(self) -> bool:
         """Whether the members are restored, even if the journal could not be written."""
         return self.left == self.unwritten
 
 
-def folder_of_environment(run_folder: Path, started: ev.RunStarted) -> Path:
+def resolve_environment_folder(run_folder: Path, started: ev.RunStarted) -> Path:
     """Return the directory in which a run's environment keeps its state.
 
     Raises CannotRun if the journal names a directory other than the registered one. An attached system may be registered by its
@@ -70,7 +70,7 @@ def folder_of_environment(run_folder: Path, started: ev.RunStarted) -> Path:
     return folder
 
 
-def refuse_foreign(run_folder: Path, started: ev.RunStarted) -> None:
+def check_run_ownership(run_folder: Path, started: ev.RunStarted) -> None:
     """Raise CannotRun if a run belongs to another user or to an earlier boot of the machine.
 
     An attached system still exists when its record comes from another machine, where user ids differ.
@@ -91,7 +91,7 @@ def refuse_foreign(run_folder: Path, started: ev.RunStarted) -> None:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Undoer:
+class RecoveryOptions:
     """Which process rolls back a run, why, and how.
 
     ``known``: an earlier copy of the journal, in case the file is gone. ``has_lease``: the caller already holds the
@@ -105,43 +105,45 @@ class Undoer:
     records: bool = True
 
 
-async def undo_run(run_folder: Path, clock: Clock, by: Undoer) -> Undone:
+async def undo_run(run_folder: Path, clock: Clock, options: RecoveryOptions) -> RecoveryResult:
     """Take over the journal of a dead runner, and revert its faults or tear down its environment.
 
     Raises BlockingIOError while the runner is alive, EnvironmentBusy while a persistent environment is leased, CannotRun or
     JournalDamaged. An unwritable journal does not prevent the rollback.
     """
-    record = _read(run_folder, by.known)
+    record = _read_best_record(run_folder, options.known)
     if record.started is None:
         raise JournalDamaged(
             f"the journal in {run_folder} is damaged: it does not begin with run.started",
             hint="this run cannot be recovered from its journal",
         )
-    refuse_foreign(run_folder, record.started)
-    folder = folder_of_environment(run_folder, record.started)
-    if not record.started.deployed and not _concerns(record, run_folder, folder):
-        return Undone(acted=False)
-    with held_for(folder, by) if not record.started.deployed else contextlib.nullcontext():
-        if not _to_be_undone(record, run_folder, folder):
-            return Undone(acted=False)
-        journal, unwritable = _take_over(run_folder, clock, by) if by.records else (None, ())
+    check_run_ownership(run_folder, record.started)
+    folder = resolve_environment_folder(run_folder, record.started)
+    if not record.started.deployed and not _may_have_left_faults(record, run_folder, folder):
+        return RecoveryResult(acted=False)
+    with lease_for_recovery(folder, options) if not record.started.deployed else contextlib.nullcontext():
+        if not _needs_undo(record, run_folder, folder):
+            return RecoveryResult(acted=False)
+        journal, unwritable = _take_over_journal(run_folder, clock, options) if options.records else (None, ())
         with journal or contextlib.nullcontext():
             recovery = _Recovery(run_folder, folder, record, journal, clock)
-            undone = await (recovery.end_environment() if record.started.deployed else recovery.undo_faults())
-    return replace(undone, left=(*undone.left, *unwritable), unwritten=unwritable) if undone.acted else undone
+            result = await (recovery.tear_down() if record.started.deployed else recovery.undo_faults())
+    return replace(result, left=(*result.left, *unwritable), unwritten=unwritable) if result.acted else result
 
 
-def held_for(folder: Path, by: Undoer) -> AbstractContextManager[None]:
+def lease_for_recovery(folder: Path, options: RecoveryOptions) -> AbstractContextManager[None]:
     """Return a context that holds a persistent environment's lease during recovery.
 
     It does nothing if the caller already has the lease, or if the environment does not exist.
     """
-    if by.has_lease or not folder.is_dir():
+    if options.has_lease or not folder.is_dir():
         return contextlib.nullcontext()
-    return leased(folder, holder="`recover`" if by.writer == "recover" else "the watchdog that is rolling back a finished run")
+    return hold_lease(
+        folder, holder="`recover`" if options.writer == "recover" else "the watchdog that is rolling back a finished run"
+    )
 
 
-def read_facts(run_folder: Path) -> Record:
+def read_events(run_folder: Path) -> Record:
     """Read a run's journal without its samples.
 
     An incomplete last line does not count as damage, because the action that it would have announced never ran.
@@ -150,10 +152,10 @@ def read_facts(run_folder: Path) -> Record:
     return Record(entries=tuple(entries), damage=damage if data.count(b"\n") > len(entries) else ())
 
 
-def _read(run_folder: Path, known: Record | None) -> Record:
+def _read_best_record(run_folder: Path, known: Record | None) -> Record:
     """Read a run's journal, or return the earlier copy ``known`` if that is longer or the journal is missing."""
     try:
-        record = read_facts(run_folder)
+        record = read_events(run_folder)
     except JournalDamaged:
         if known is None:
             raise
@@ -161,60 +163,60 @@ def _read(run_folder: Path, known: Record | None) -> Record:
     return known if known is not None and len(known.entries) > len(record.entries) else record
 
 
-def _concerns(record: Record, run_folder: Path, folder: Path) -> bool:
+def _may_have_left_faults(record: Record, run_folder: Path, folder: Path) -> bool:
     """Return whether a run may have left faults in a persistent environment, according to its notes or the record.
 
     A deployed environment that is not waiting for this run has been redeployed since. An attached system is never redeployed,
     so the record may be the only trace of the run.
     """
     assert record.started is not None
-    if holds(folder, run_folder, record.started.run):
+    if is_pending_run(folder, run_folder, record.started.run):
         return True
-    return not is_deployed(record.started.plan.environment) and bool(fault_windows(record)) and not settled(record)
+    return not is_deployed(record.started.plan.environment) and bool(fault_windows(record)) and not is_cleaned_up(record)
 
 
-def _to_be_undone(record: Record, run_folder: Path, folder: Path) -> bool:
+def _needs_undo(record: Record, run_folder: Path, folder: Path) -> bool:
     """Return whether a run still needs to be undone, now that the environment's lease is held.
 
     If the run finished cleanly, the environment is marked as recovered.
     """
     assert record.started is not None
     if record.started.deployed:
-        return not settled(record)
-    if not _concerns(record, run_folder, folder):
+        return not is_cleaned_up(record)
+    if not _may_have_left_faults(record, run_folder, folder):
         return False
-    if settled(record) and not record.crashed:
-        close_books(folder)
+    if is_cleaned_up(record) and not record.crashed:
+        mark_recovered(folder)
         return False
     return True
 
 
-def holds(folder: Path, run_folder: Path, run: str) -> bool:
+def is_pending_run(folder: Path, run_folder: Path, run: str) -> bool:
     """Return whether this run is the one that an environment is open or quarantined for.
 
     The run is matched by its ULID, because its results may have been moved, or by its directory if the note has no ULID.
     """
-    notes = [note for note in (quarantined(folder), open_run(folder)) if note is not None]
+    notes = [note for note in (load_quarantine(folder), load_open_run(folder)) if note is not None]
     return any(
         note.id == run if note.id else bool(note.run) and Path(note.run).resolve() == run_folder.resolve() for note in notes
     )
 
 
-def close_books(folder: Path) -> None:
+def mark_recovered(folder: Path) -> None:
     """Lift an environment's quarantine and clear its open run, so that the next run can start."""
     lift_quarantine(folder)
-    forget_open_run(folder)
+    clear_open_run(folder)
 
 
-def _take_over(run_folder: Path, clock: Clock, by: Undoer) -> tuple[Journal | None, tuple[str, ...]]:
+def _take_over_journal(run_folder: Path, clock: Clock, options: RecoveryOptions) -> tuple[Journal | None, tuple[str, ...]]:
     """Take over a run's journal. Return it, or None and the error message if it cannot be written."""
     try:
-        return Journal.take_over(run_folder, clock, writer=by.writer, reason=by.reason), ()
+        return Journal.take_over(run_folder, clock, writer=options.writer, reason=options.reason), ()
     except JournalUnwritable as error:
         return None, (error.message,)
 
 
-def settled(record: Record) -> bool:
+def is_cleaned_up(record: Record) -> bool:
     """Return whether a record shows that nothing is left to undo. A damaged record never does."""
     if record.started is None or record.damage:
         return False
@@ -236,17 +238,17 @@ def touched_nothing(run_folder: Path) -> bool:
     try:
         if not any(run_folder.iterdir()):
             return True
-        record = read_facts(run_folder)
+        record = read_events(run_folder)
     except (OSError, JournalDamaged):
         return False
-    return settled(record) if record.entries else not record.damage
+    return is_cleaned_up(record) if record.entries else not record.damage
 
 
-def what_is_left(record: Record) -> tuple[str, ...]:
+def describe_leftovers(record: Record) -> tuple[str, ...]:
     """Describe how the members still differ from their state before a run, and why reverts failed."""
     verified = record.last(ev.EnvironmentVerified)
     different = verified[1].differences if verified is not None else ("the run ended without verifying the members",)
-    return (*different, *dict.fromkeys(window.revert_failed for window in outstanding(record) if window.revert_failed))
+    return (*different, *dict.fromkeys(window.revert_failed for window in outstanding_faults(record) if window.revert_failed))
 
 
 class _Recovery:
@@ -259,72 +261,74 @@ class _Recovery:
         self._journal = journal
         self._clock = clock
 
-    def _note(self, event: ev.AnyEvent) -> None:
+    def _try_record(self, event: ev.AnyEvent) -> None:
         """Append an event to the journal if possible. A failed write never stops the rollback."""
         if self._journal is not None:
             with contextlib.suppress(JournalUnwritable):
                 self._journal.append_from_reserve(event)
 
-    def _hide(self, environment: StandingEnvironment) -> None:
+    def _redact_secrets(self, environment: StandingEnvironment) -> None:
         """Redact the environment's secrets from all further journal events."""
         if self._journal is not None:
-            self._journal.hide(hiding(environment.secrets.redactor))
+            self._journal.set_redactor(build_event_redactor(environment.secrets.redactor))
 
-    def _tell_leaks(self, environment: StandingEnvironment) -> None:
+    def _record_leaks(self, environment: StandingEnvironment) -> None:
         """Search the run's files for the environment's secrets, and record each leak."""
         for leaked in find_leaks(self._run_folder, environment.secrets.redactor):
-            self._note(leaked)
+            self._try_record(leaked)
 
-    async def end_environment(self) -> Undone:
+    async def tear_down(self) -> RecoveryResult:
         """Undo a run that deployed its own environment: collect the logs, and tear the environment down."""
         assert self._record.started is not None
         marker = self._record.started.run
-        self._note(ev.TeardownIntended(marker=marker, deadline=self._clock.monotonic_ns() + UNDO_WITHIN_NS))
+        self._try_record(ev.TeardownIntended(marker=marker, deadline=self._clock.monotonic_ns() + UNDO_TIMEOUT_NS))
         description = self._record.started.plan.environment
-        driver = driver_of(description)
+        driver = load_driver(description)
         intended = self._record.last(ev.DeployIntended)
         data = intended[1].data if intended else ""
-        driver.halt(marker, data=data)
+        driver.kill_members(marker, data=data)
         environment = open_environment(self._folder)
         if environment is None:
             left = await driver.sweep(description, marker=marker, data=data)
         else:
-            self._hide(environment)
+            self._redact_secrets(environment)
             if self._journal is not None or self._record.crashed:  # do not change finished results
                 for logged in await driver.collect_logs(environment, self._run_folder / LOGS):
-                    self._note(logged)
+                    self._try_record(logged)
             left = await environment.teardown()
-            self._tell_leaks(environment)
+            self._record_leaks(environment)
             await environment.close()
-        self._note(ev.TeardownDone(left=left))
-        return Undone(acted=True, left=left)
+        self._try_record(ev.TeardownDone(left=left))
+        return RecoveryResult(acted=True, left=left)
 
-    async def undo_faults(self) -> Undone:
+    async def undo_faults(self) -> RecoveryResult:
         """Restore the members of a persistent environment and verify them. Quarantine it if problems remain.
 
         An environment that the run never touched is left alone.
         """
-        if not fault_windows(self._record) and settled(self._record):
-            close_books(self._folder)
-            return Undone(acted=False)
+        if not fault_windows(self._record) and is_cleaned_up(self._record):
+            mark_recovered(self._folder)
+            return RecoveryResult(acted=False)
         environment = open_environment(self._folder)
         if environment is None:
             raise CannotRun(
                 f"there is no environment in {self._folder}", hint="`meshkit-chaos env status` lists the running environments"
             )
-        self._hide(environment)
+        self._redact_secrets(environment)
         try:
-            acting = await environment.quiesce()  # an action that is still running would counteract the rollback
-            restoring = Restoring(environment, environment.state.description, self._record, note=self._note, clock=self._clock)
-            left = (*acting, *await restoring.restore())
-            self._tell_leaks(environment)
+            still_active = await environment.quiesce()  # an action that is still running would counteract the rollback
+            restorer = MemberRestorer(
+                environment, environment.state.description, self._record, record_event=self._try_record, clock=self._clock
+            )
+            left = (*still_active, *await restorer.restore())
+            self._record_leaks(environment)
         finally:
             await environment.close()
         if not left:
-            close_books(self._folder)
-            return Undone(acted=True)
+            mark_recovered(self._folder)
+            return RecoveryResult(acted=True)
         assert self._record.started is not None
-        why = Quarantine(run=str(self._run_folder), id=self._record.started.run, differences=left)
+        note = Quarantine(run=str(self._run_folder), id=self._record.started.run, differences=left)
         with contextlib.suppress(OSError):  # on a full disk, the open-run note still blocks the next run
-            quarantine(self._folder, why)
-        return Undone(acted=True, left=left)
+            save_quarantine(self._folder, note)
+        return RecoveryResult(acted=True, left=left)

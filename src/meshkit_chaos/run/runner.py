@@ -14,21 +14,21 @@ from pathlib import Path
 
 from meshkit_chaos import __version__
 from meshkit_chaos.clock import Clock, boot_id
-from meshkit_chaos.environments.leaks import find_leaks, hiding
 from meshkit_chaos.environments.protocol import Environment
-from meshkit_chaos.environments.secrets import HIDES_NOTHING, Redactor
+from meshkit_chaos.environments.secret_leaks import build_event_redactor, find_leaks
+from meshkit_chaos.environments.secrets import NULL_REDACTOR, Redactor
 from meshkit_chaos.errors import CannotRun
 from meshkit_chaos.journal import events as ev
 from meshkit_chaos.journal.store import Journal, Reader
 from meshkit_chaos.plan import Plan
 from meshkit_chaos.run.engine import CollectLogs, Engine
-from meshkit_chaos.run.sampling import FLUSH_EVERY_S, Sampling
-from meshkit_chaos.run.signals import told_in_loop
-from meshkit_chaos.run.watchdog import NOTHING_MORE, Then, Watchdog
+from meshkit_chaos.run.sample_collection import FLUSH_EVERY_S, RunSampler
+from meshkit_chaos.run.signals import handled_in_loop
+from meshkit_chaos.run.watchdog import NO_FOLLOW_UP, FollowUpCommand, Watchdog
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Order:
+class RunRequest:
     """Everything that is needed to execute one run: its plan, environment, output directory and metadata.
 
     ``run``: the run's ULID, which also marks an environment that it deploys. ``environment_folder``: as in ``RunStarted``.
@@ -47,48 +47,48 @@ class Order:
     environment_class: str
     subject: dict[str, str]
     repeat: int
-    make_sampler: Callable[[], Sampling]
+    make_sampler: Callable[[], RunSampler]
     collect_logs: CollectLogs | None = None
-    redactor: Redactor = HIDES_NOTHING
+    redactor: Redactor = NULL_REDACTOR
     readers: tuple[Reader, ...] = ()
     leases: tuple[int, ...] = ()
-    then: Then = NOTHING_MORE
+    follow_up: FollowUpCommand = NO_FOLLOW_UP
     watched: bool = True
     flush_every_s: float = FLUSH_EVERY_S
 
 
-async def run_once(order: Order, clock: Clock) -> ev.Outcome:
+async def run_once(request: RunRequest, clock: Clock) -> ev.Outcome:
     """Execute one run with its journal, watchdog and signal handling, and return its outcome.
 
     Raises JournalUnwritable if the journal cannot be created.
     """
-    journal = Journal.create(order.folder, clock)
-    journal.hide(hiding(order.redactor))
-    for reader in order.readers:
-        journal.follow(_while_it_can(reader))
+    journal = Journal.create(request.folder, clock)
+    journal.set_redactor(build_event_redactor(request.redactor))
+    for reader in request.readers:
+        journal.follow(_until_output_fails(reader))
     watchdog = None
     try:
-        journal.append(_started(order, clock), sync=True)
+        journal.append(_build_started_event(request, clock), sync=True)
         engine = Engine(
-            order.plan,
-            order.environment,
+            request.plan,
+            request.environment,
             journal,
             clock,
-            deploys=order.deployed,
-            make_sampler=order.make_sampler,
-            collect_logs=order.collect_logs,
-            find_leaks=lambda: find_leaks(order.folder, order.redactor),
-            flush_every_s=order.flush_every_s,
+            deploys=request.deployed,
+            make_sampler=request.make_sampler,
+            collect_logs=request.collect_logs,
+            find_leaks=lambda: find_leaks(request.folder, request.redactor),
+            flush_every_s=request.flush_every_s,
         )
-        if order.watched:
+        if request.watched:
             try:
-                watchdog = Watchdog.start(order.folder, keep=order.leases, then=order.then)
+                watchdog = Watchdog.start(request.folder, keep=request.leases, follow_up=request.follow_up)
             except CannotRun as error:  # nothing was touched yet, so record the reason and finish
                 journal.append(ev.AbortDecided(reason=error.message))
                 journal.append(ev.RunFinished(outcome="aborted"), sync=True)
                 return "aborted"
             journal.append(ev.WatchdogStarted(pid=watchdog.pid), sync=True)
-        with _watched(engine, watchdog), _signals(engine):
+        with _supervised_by_watchdog(engine, watchdog), _abort_on_signal(engine):
             return await engine.run()
     finally:
         journal.close()
@@ -96,78 +96,78 @@ async def run_once(order: Order, clock: Clock) -> ev.Outcome:
             watchdog.finish()
 
 
-def _while_it_can(reader: Reader) -> Reader:
+def _until_output_fails(reader: Reader) -> Reader:
     """Wrap a journal reader so that it is skipped once its pipe or terminal is gone, instead of failing the run."""
-    able = True
+    usable = True
 
     def read(entry: ev.Entry) -> None:
         """Pass an entry to the reader, unless it has raised OSError before."""
-        nonlocal able
-        if able:
+        nonlocal usable
+        if usable:
             try:
                 reader(entry)
             except OSError:
-                able = False
+                usable = False
 
     return read
 
 
-def _started(order: Order, clock: Clock) -> ev.RunStarted:
+def _build_started_event(request: RunRequest, clock: Clock) -> ev.RunStarted:
     return ev.RunStarted(
         schema=1,
-        run=order.run,
-        plan=order.plan,
+        run=request.run,
+        plan=request.plan,
         tool=__version__,
         python=platform.python_version(),
         platform=f"{sys.platform}-{os.uname().machine}",
-        environment_class=order.environment_class,
-        subject=order.subject,
-        repeat=order.repeat,
+        environment_class=request.environment_class,
+        subject=request.subject,
+        repeat=request.repeat,
         wall_ns=clock.wall_ns(),
         boot=boot_id(),
         owner=os.getuid(),
         pid=os.getpid(),
-        deployed=order.deployed,
-        environment_id=order.environment_id,
-        environment_folder=order.environment_folder,
-        control=order.plan.control,
+        deployed=request.deployed,
+        environment_id=request.environment_id,
+        environment_folder=request.environment_folder,
+        control=request.plan.control,
     )
 
 
 @contextlib.contextmanager
-def _watched(engine: Engine, watchdog: Watchdog | None) -> Iterator[None]:
+def _supervised_by_watchdog(engine: Engine, watchdog: Watchdog | None) -> Iterator[None]:
     """Send heartbeats to the watchdog during the block, and report its death to the engine."""
     if watchdog is None:
         yield
         return
     loop = asyncio.get_running_loop()
     pid = watchdog.pid
-    watchdog.on_death(loop, lambda: engine.fact(ev.WatchdogDied(pid=pid)))
-    watchdog.show_life(loop)
+    watchdog.on_death(loop, lambda: engine.emit(ev.WatchdogDied(pid=pid)))
+    watchdog.send_heartbeats(loop)
     try:
         yield
     finally:
-        watchdog.leave(loop)
+        watchdog.detach(loop)
 
 
 @contextlib.contextmanager
-def _signals(engine: Engine) -> Iterator[None]:
+def _abort_on_signal(engine: Engine) -> Iterator[None]:
     """Abort and roll back the run on the first signal. Further signals do not interrupt the rollback.
 
     A signal that arrives after the journal's final entry has nothing to roll back, and is raised again for the outer handler.
     """
-    seen: list[signal.Signals] = []
+    handled: list[signal.Signals] = []
     late: list[signal.Signals] = []
 
-    def received(number: signal.Signals) -> None:
+    def on_signal(number: signal.Signals) -> None:
         """Report the first signal to the engine, or keep the signal for later if the run has finished."""
-        if engine.over:
+        if engine.finished:
             late.append(number)
-        elif not seen:
-            seen.append(number)
-            engine.fact(ev.SignalReceived(signal=number.name))
+        elif not handled:
+            handled.append(number)
+            engine.emit(ev.SignalReceived(signal=number.name))
 
-    with told_in_loop(received):
+    with handled_in_loop(on_signal):
         yield
     for number in late:
         signal.raise_signal(number)

@@ -14,10 +14,10 @@ from collections.abc import Callable, Iterator
 from types import FrameType
 from typing import Final
 
-NUMBERS: Final = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
+STOP_SIGNALS: Final = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 
 
-class Minded:
+class SignalLatch:
     """A signal handler that remembers the first signal that arrives outside a run, instead of exiting.
 
     ``heard`` is the name of that signal, or empty.
@@ -27,7 +27,7 @@ class Minded:
         self.heard = ""
         self.quiet = False
 
-    def stopped(self) -> str:
+    def stop_reason(self) -> str:
         """Return why no further run may start, or an empty string if no signal has arrived."""
         return f"{self.heard} received" if self.heard else ""
 
@@ -43,27 +43,27 @@ class Minded:
 
 
 @contextlib.contextmanager
-def minded(*, quiet: bool = False) -> Iterator[Minded]:
+def latch_signals(*, quiet: bool = False) -> Iterator[SignalLatch]:
     """Catch stop signals in a ``SignalLatch`` during the block. Outside the main thread, handlers stay unchanged."""
-    mine = Minded()
-    mine.quiet = quiet
-    with _handled(mine):
-        yield mine
+    latch = SignalLatch()
+    latch.quiet = quiet
+    with _install_handler(latch):
+        yield latch
 
 
-def remember_quietly() -> None:
+def latch_quietly() -> None:
     """In a run's child process, remember signals without printing. The parent gets them too, and reports them."""
     before = signal.getsignal(signal.SIGTERM)
-    mine = Minded()
-    mine.heard, mine.quiet = before.heard if isinstance(before, Minded) else "", True
-    for number in NUMBERS:
-        signal.signal(number, mine)
+    latch = SignalLatch()
+    latch.heard, latch.quiet = before.heard if isinstance(before, SignalLatch) else "", True
+    for number in STOP_SIGNALS:
+        signal.signal(number, latch)
 
 
 @contextlib.contextmanager
 def blocked() -> Iterator[Callable[[], None]]:
     """Block stop signals until the yielded function is called or the block ends."""
-    before = signal.pthread_sigmask(signal.SIG_BLOCK, NUMBERS)
+    before = signal.pthread_sigmask(signal.SIG_BLOCK, STOP_SIGNALS)
 
     def unblock() -> None:
         """Restore the previous signal mask."""
@@ -75,13 +75,13 @@ def blocked() -> Iterator[Callable[[], None]]:
         unblock()
 
 
-def handled_by(received: Callable[[signal.Signals], None]) -> contextlib.AbstractContextManager[None]:
+def handled_by(callback: Callable[[signal.Signals], None]) -> contextlib.AbstractContextManager[None]:
     """Return a context in which stop signals are passed to ``callback``."""
-    return _handled(lambda number, _: received(signal.Signals(number)))
+    return _install_handler(lambda number, _: callback(signal.Signals(number)))
 
 
 @contextlib.contextmanager
-def told_in_loop(received: Callable[[signal.Signals], None]) -> Iterator[None]:
+def handled_in_loop(callback: Callable[[signal.Signals], None]) -> Iterator[None]:
     """Pass stop signals to ``callback`` in the running event loop, including one that was latched just before.
 
     Signals that the loop did not deliver are raised again for the previous handler.
@@ -89,33 +89,33 @@ def told_in_loop(received: Callable[[signal.Signals], None]) -> Iterator[None]:
     loop = asyncio.get_running_loop()
     arrived: list[signal.Signals] = []
 
-    def tell() -> None:
+    def deliver() -> None:
         """Pass the queued signals to the callback."""
         while arrived:
-            received(arrived.pop(0))
+            callback(arrived.pop(0))
 
     def handle(number: int, frame: FrameType | None) -> None:
         """Queue a signal, and schedule its delivery in the event loop."""
         del frame
         arrived.append(signal.Signals(number))
-        loop.call_soon_threadsafe(tell)
+        loop.call_soon_threadsafe(deliver)
 
     before = signal.getsignal(signal.SIGTERM)
-    with _handled(handle):
-        if isinstance(before, Minded) and before.heard:
-            received(signal.Signals[before.heard])
+    with _install_handler(handle):
+        if isinstance(before, SignalLatch) and before.heard:
+            callback(signal.Signals[before.heard])
         yield
     for number in arrived:
         signal.raise_signal(number)
 
 
 @contextlib.contextmanager
-def _handled(handler: Callable[[int, FrameType | None], None]) -> Iterator[None]:
+def _install_handler(handler: Callable[[int, FrameType | None], None]) -> Iterator[None]:
     """Install a handler for the stop signals during the block. Outside the main thread, do nothing."""
     if threading.current_thread() is not threading.main_thread():
         yield
         return
-    before = {number: signal.signal(number, handler) for number in NUMBERS}
+    before = {number: signal.signal(number, handler) for number in STOP_SIGNALS}
     try:
         yield
     finally:

@@ -13,13 +13,13 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final
 
-from meshkit_chaos.environments.processes import stat_of
+from meshkit_chaos.environments.processes import read_process_stat
 from meshkit_chaos.environments.syscalls import pidfd_open
 from meshkit_chaos.errors import CannotRun
 
-_READY_WITHIN_S: Final = 15.0
-_END_WITHIN_S: Final = 5.0
-_SIGN_EVERY_S: Final = 1.0
+_READY_TIMEOUT_S: Final = 15.0
+_EXIT_TIMEOUT_S: Final = 5.0
+_HEARTBEAT_INTERVAL_S: Final = 1.0
 LOG: Final = "watchdog.log"
 COMMAND_PROCESS: Final = "MESHKIT_CHAOS_COMMAND_PROCESS"
 """The watchdog's environment variable that identifies the command that started the run, as ``PID@START``."""
@@ -28,20 +28,20 @@ _COMMAND: Final = (sys.executable, "-P", "-m", "meshkit_chaos.run.watchdog_main"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Then:
+class FollowUpCommand:
     """A command that the watchdog runs after a complete rollback, with extra environment variables."""
 
     words: tuple[str, ...] = ()
     env: Mapping[str, str] = field(default_factory=dict)
 
-    def unless_this_process_lives(self) -> Then:
+    def unless_this_process_lives(self) -> FollowUpCommand:
         """Return the same command, to be run only if this process has died too."""
-        me = stat_of(os.getpid())
+        me = read_process_stat(os.getpid())
         assert me is not None
-        return Then(words=self.words, env={**self.env, COMMAND_PROCESS: f"{os.getpid()}@{me[1]}"})
+        return FollowUpCommand(words=self.words, env={**self.env, COMMAND_PROCESS: f"{os.getpid()}@{me[1]}"})
 
 
-NOTHING_MORE: Final = Then()
+NO_FOLLOW_UP: Final = FollowUpCommand()
 
 
 class Watchdog:
@@ -50,11 +50,11 @@ class Watchdog:
     def __init__(self, process: subprocess.Popen[bytes], log: Path) -> None:
         self._process = process
         self._log = log
-        self._descriptor = pidfd_open(process.pid)
+        self._pidfd = pidfd_open(process.pid)
         assert process.stdin is not None
-        self._signs = process.stdin
-        os.set_blocking(self._signs.fileno(), False)
-        self._next_sign: asyncio.TimerHandle | None = None
+        self._heartbeats = process.stdin
+        os.set_blocking(self._heartbeats.fileno(), False)
+        self._next_heartbeat: asyncio.TimerHandle | None = None
 
     @classmethod
     def start(
@@ -62,29 +62,29 @@ class Watchdog:
         run_folder: Path,
         *,
         keep: tuple[int, ...] = (),
-        then: Then = NOTHING_MORE,
+        follow_up: FollowUpCommand = NO_FOLLOW_UP,
     ) -> Watchdog:
         """Start the watchdog process and wait until it is ready. Raises CannotRun.
 
         ``keep`` lists file descriptors (leases) that it holds for as long as it lives.
         """
-        me = stat_of(os.getpid())
+        me = read_process_stat(os.getpid())
         assert me is not None
         log = run_folder / LOG
         with log.open("wb") as errors:
             process = subprocess.Popen(
-                [*_COMMAND, str(run_folder.absolute()), str(os.getpid()), str(me[1]), *map(str, keep), "--", *then.words],
+                [*_COMMAND, str(run_folder.absolute()), str(os.getpid()), str(me[1]), *map(str, keep), "--", *follow_up.words],
                 bufsize=0,
                 stdin=subprocess.PIPE,
                 stdout=subprocess.PIPE,
                 stderr=errors,
                 start_new_session=True,
                 pass_fds=keep,
-                env={**os.environ, **then.env},
+                env={**os.environ, **follow_up.env},
             )
         assert process.stdout is not None
         with process.stdout as out:
-            readable, _, _ = select.select([out], [], [], _READY_WITHIN_S)
+            readable, _, _ = select.select([out], [], [], _READY_TIMEOUT_S)
             if not readable or out.readline() != b"ready\n":
                 process.kill()
                 process.wait()
@@ -97,42 +97,42 @@ class Watchdog:
     def pid(self) -> int:
         return self._process.pid
 
-    def show_life(self, loop: asyncio.AbstractEventLoop) -> None:
+    def send_heartbeats(self, loop: asyncio.AbstractEventLoop) -> None:
         """Send a heartbeat to the watchdog now, and periodically from the event loop until ``detach`` is called.
 
         The command that started the run renews its lease, so no heartbeat is sent while that command is stopped.
         """
-        command = stat_of(os.getppid())
+        command = read_process_stat(os.getppid())
         with contextlib.suppress(OSError):  # its death is reported elsewhere, and a full pipe holds enough heartbeats
-            self._signs.write(b"" if command is not None and command[0] == "T" else b".")
-        self._next_sign = loop.call_later(_SIGN_EVERY_S, self.show_life, loop)
+            self._heartbeats.write(b"" if command is not None and command[0] == "T" else b".")
+        self._next_heartbeat = loop.call_later(_HEARTBEAT_INTERVAL_S, self.send_heartbeats, loop)
 
-    def on_death(self, loop: asyncio.AbstractEventLoop, tell: Callable[[], None]) -> None:
+    def on_death(self, loop: asyncio.AbstractEventLoop, callback: Callable[[], None]) -> None:
         """Call ``callback`` once if the watchdog dies before ``detach``."""
 
-        def died() -> None:
+        def on_exit() -> None:
             """Stop watching the watchdog's process, and call the callback."""
-            loop.remove_reader(self._descriptor)
-            tell()
+            loop.remove_reader(self._pidfd)
+            callback()
 
-        loop.add_reader(self._descriptor, died)
+        loop.add_reader(self._pidfd, on_exit)
 
-    def leave(self, loop: asyncio.AbstractEventLoop) -> None:
+    def detach(self, loop: asyncio.AbstractEventLoop) -> None:
         """Stop sending heartbeats and watching for the watchdog's death, before the event loop ends."""
-        loop.remove_reader(self._descriptor)
-        if self._next_sign is not None:
-            self._next_sign.cancel()
-        self._signs.close()
+        loop.remove_reader(self._pidfd)
+        if self._next_heartbeat is not None:
+            self._next_heartbeat.cancel()
+        self._heartbeats.close()
 
     def finish(self) -> None:
         """Wait briefly for the watchdog to read the journal's final entry and exit, and delete its log if that is empty.
 
         Without a final entry, the watchdog stays for as long as this process does.
         """
-        os.close(self._descriptor)
-        self._signs.close()
+        os.close(self._pidfd)
+        self._heartbeats.close()
         try:
-            self._process.wait(timeout=_END_WITHIN_S)
+            self._process.wait(timeout=_EXIT_TIMEOUT_S)
         except subprocess.TimeoutExpired:
             self._process.returncode = 0  # it stays on purpose, to undo what is left after we exit
             return

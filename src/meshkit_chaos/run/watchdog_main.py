@@ -19,19 +19,19 @@ from pathlib import Path
 from typing import Final
 
 from meshkit_chaos.clock import Clock, SystemClock
-from meshkit_chaos.environments.processes import stat_of
+from meshkit_chaos.environments.processes import read_process_stat
 from meshkit_chaos.environments.syscalls import pidfd_open, pidfd_send_signal
 from meshkit_chaos.journal import events as ev
-from meshkit_chaos.journal.record import Record, outstanding
+from meshkit_chaos.journal.record import Record, outstanding_faults
 from meshkit_chaos.journal.tail import JournalTail
-from meshkit_chaos.run.cleaning import Cleaner
 from meshkit_chaos.run.watchdog import COMMAND_PROCESS
+from meshkit_chaos.run.watchdog_rollback import WatchdogRollback
 
-_LOOK_EVERY_MS: Final = 100
-_LONGEST_LOOK_NS: Final = 2 * _LOOK_EVERY_MS * 10**6
-_SILENT_NS: Final = 30 * 10**9
-_SIGNS: Final = 4096
-_GIVE_UP_NS: Final = 2 * 10**9
+_POLL_INTERVAL_MS: Final = 100
+_MAX_COUNTED_POLL_NS: Final = 2 * _POLL_INTERVAL_MS * 10**6
+_HEARTBEAT_TIMEOUT_NS: Final = 30 * 10**9
+_HEARTBEAT_READ_BYTES: Final = 4096
+_DEADLINE_GRACE_NS: Final = 2 * 10**9
 """The time that a live runner gets after a deadline to stop undoing and record the failure."""
 
 
@@ -47,41 +47,41 @@ def main() -> int:
         signal.signal(number, signal.SIG_IGN)
     runner = _open_runner(pid, started)
     clock = SystemClock()
-    tail = _Tail(folder)
-    tail.deadline()
-    cleaner = Cleaner(folder, tail.record, clock, leases=tuple(map(int, sys.argv[4:end])))
+    tail = _DeadlineTail(folder)
+    tail.read_deadline()
+    rollback = WatchdogRollback(folder, tail.record, clock, leases=tuple(map(int, sys.argv[4:end])))
     with contextlib.suppress(BrokenPipeError):  # the runner died during our start-up, so the rollback is still needed
         os.write(sys.stdout.fileno(), b"ready\n")
-    reason = _watch(tail, runner, clock, SignsOfLife(sys.stdin.fileno(), pid))
-    if reason is None and not cleaner.left_by(tail.record):
+    reason = _watch_runner(tail, runner, clock, HeartbeatMonitor(sys.stdin.fileno(), pid))
+    if reason is None and not rollback.is_needed_after(tail.record):
         return 0
     if tail.record.started is None:
         return 3  # the run never started, so nothing can be undone
-    if not asyncio.run(cleaner.clean(tail.record, reason)):
+    if not asyncio.run(rollback.roll_back(tail.record, reason)):
         return 3
-    if sys.argv[end + 1 :] and not _command_goes_on():
+    if sys.argv[end + 1 :] and not _is_command_alive():
         subprocess.run(sys.argv[end + 1 :], stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL, check=False)
     return 0
 
 
-def _command_goes_on() -> bool:
+def _is_command_alive() -> bool:
     """Return whether the command that started the run is alive. If so, it releases its lease after its last run."""
     pid, _, started = os.environ.get(COMMAND_PROCESS, "0@0").partition("@")
-    stat = stat_of(int(pid))
+    stat = read_process_stat(int(pid))
     return stat is not None and stat[0] not in {"Z", "X"} and stat[1] == int(started)
 
 
-def _open_runner(pid: int, started: int) -> int | None:
+def _open_runner(pid: int, start_time: int) -> int | None:
     """Return a pidfd for the runner, or None if it has exited or its pid was reused."""
     try:
         descriptor = pidfd_open(pid)
     except ProcessLookupError:
         return None
-    stat = stat_of(pid)
-    return descriptor if stat is not None and stat[1] == started else None
+    stat = read_process_stat(pid)
+    return descriptor if stat is not None and stat[1] == start_time else None
 
 
-def _watch(tail: _Tail, runner: int | None, clock: Clock, signs: SignsOfLife) -> str | None:
+def _watch_runner(tail: _DeadlineTail, runner: int | None, clock: Clock, heartbeats: HeartbeatMonitor) -> str | None:
     """Wait until the run finishes or the runner dies, and kill a runner that hangs.
 
     Return the reason for a rollback, or None if the journal has its final entry.
@@ -89,12 +89,12 @@ def _watch(tail: _Tail, runner: int | None, clock: Clock, signs: SignsOfLife) ->
     poll = select.poll()
     if runner is not None:
         poll.register(runner, select.POLLIN)
-    poll.register(signs.descriptor, select.POLLHUP)  # closed when the run ends, so that the journal is read at once
-    while runner is not None and runner not in (woken := dict(poll.poll(_LOOK_EVERY_MS))):
-        if signs.descriptor in woken:
-            poll.unregister(signs.descriptor)
-        deadline, now = tail.deadline(), clock.monotonic_ns()
-        silent = signs.missing(now)
+    poll.register(heartbeats.descriptor, select.POLLHUP)  # closed when the run ends, so that the journal is read at once
+    while runner is not None and runner not in (woken := dict(poll.poll(_POLL_INTERVAL_MS))):
+        if heartbeats.descriptor in woken:
+            poll.unregister(heartbeats.descriptor)
+        deadline, now = tail.read_deadline(), clock.monotonic_ns()
+        silent = heartbeats.missing(now)
         if tail.finished:
             return None
         late = deadline is not None and now > deadline
@@ -102,13 +102,13 @@ def _watch(tail: _Tail, runner: int | None, clock: Clock, signs: SignsOfLife) ->
             with contextlib.suppress(ProcessLookupError):  # it may have just exited, and still needs the rollback
                 pidfd_send_signal(runner, signal.SIGKILL)
             select.select([runner], [], [], 2)
-            why = "a deadline passed" if late else f"no heartbeat for {signs.limit_ns // 10**9} s"
+            why = "a deadline passed" if late else f"no heartbeat for {heartbeats.limit_ns // 10**9} s"
             return f"{why}: the runner hung or was too slow, and was killed"
-    tail.deadline()
+    tail.read_deadline()
     return None if tail.finished else "the runner died"
 
 
-class SignsOfLife:
+class HeartbeatMonitor:
     """Detects missing heartbeats on the pipe from the runner.
 
     Only time in which this process was polling counts as silence, because a machine that was suspended or overloaded proves
@@ -116,36 +116,36 @@ class SignsOfLife:
     runner has moved on.
     """
 
-    def __init__(self, descriptor: int, pid: int, *, limit_ns: int = _SILENT_NS) -> None:
+    def __init__(self, descriptor: int, pid: int, *, limit_ns: int = _HEARTBEAT_TIMEOUT_NS) -> None:
         os.set_blocking(descriptor, False)
         self.limit_ns = limit_ns
         self.descriptor = descriptor
         self._pid = pid
-        self._looked: int | None = None
+        self._last_poll: int | None = None
         self._silent_ns = 0
 
     def missing(self, now: int) -> bool:
         """Read pending heartbeats, and return whether the runner has been silent for too long."""
-        lived = min(now - self._looked, _LONGEST_LOOK_NS) if self._looked is not None else 0
-        self._looked = now
-        self._silent_ns = 0 if self._heard() else self._silent_ns + lived
+        elapsed = min(now - self._last_poll, _MAX_COUNTED_POLL_NS) if self._last_poll is not None else 0
+        self._last_poll = now
+        self._silent_ns = 0 if self._read_heartbeat() else self._silent_ns + elapsed
         return self._silent_ns > self.limit_ns
 
-    def _heard(self) -> bool:
+    def _read_heartbeat(self) -> bool:
         """Return whether the runner sent a heartbeat or need not: it closed the pipe, exited, or is waiting for a disk."""
         with contextlib.suppress(BlockingIOError):
-            os.read(self.descriptor, _SIGNS)
+            os.read(self.descriptor, _HEARTBEAT_READ_BYTES)
             return True  # an empty read means that the pipe was closed
-        stat = stat_of(self._pid)
+        stat = read_process_stat(self._pid)
         return stat is None or stat[0] == "D"
 
 
-class _Tail(JournalTail):
+class _DeadlineTail(JournalTail):
     """A journal follower that tracks the earliest deadline of the run."""
 
     _deadline: int | None = None
 
-    def deadline(self) -> int | None:
+    def read_deadline(self) -> int | None:
         """Read new journal entries, and return the earliest deadline of anything that is still active."""
         if self.read():
             self._deadline = earliest_deadline(self.record)
@@ -154,18 +154,18 @@ class _Tail(JournalTail):
 
 def earliest_deadline(record: Record) -> int | None:
     """Return the earliest monotonic time by which a fault or deployment must be undone, or None if none is active."""
-    windows = outstanding(record)
+    windows = outstanding_faults(record)
     deadlines = [window.deadline for window in windows]
-    reverting = _reverting(record)
-    deadlines += [reverting[window.node] + _GIVE_UP_NS for window in windows if window.node in reverting]
+    reverting = _revert_deadlines(record)
+    deadlines += [reverting[window.node] + _DEADLINE_GRACE_NS for window in windows if window.node in reverting]
     deployed, torn_down = record.last(ev.DeployIntended), record.last(ev.TeardownDone)
     if deployed is not None and torn_down is None:
         deadlines.append(deployed[1].deadline)
-        deadlines += [event.deadline + _GIVE_UP_NS for _, event in record.of(ev.TeardownIntended)]
+        deadlines += [event.deadline + _DEADLINE_GRACE_NS for _, event in record.of(ev.TeardownIntended)]
     return min(deadlines, default=None)
 
 
-def _reverting(record: Record) -> dict[str, int]:
+def _revert_deadlines(record: Record) -> dict[str, int]:
     """Return the deadline of each revert that has started and not failed, by plan node."""
     deadlines: dict[str, int] = {}
     for entry in record.entries:

@@ -13,11 +13,11 @@ ReloadSignal = Literal["", "hup", "usr1", "usr2"]
 CERT: Final = "cert"
 KEY: Final = "key"
 AUTHORITY: Final = "authority"
-FILES: Final = {CERT: "tls/cert.pem", KEY: "tls/key.pem", AUTHORITY: "tls/authority.pem"}
+DEFAULT_FILES: Final = {CERT: "tls/cert.pem", KEY: "tls/key.pem", AUTHORITY: "tls/authority.pem"}
 """The default paths of a member's certificate files, relative to its directory."""
 
 
-class Certificates(Struct, frozen=True, kw_only=True):
+class CertificateSettings(Struct, frozen=True, kw_only=True):
     """Settings for the TLS certificates that a run issues to its members.
 
     ``port`` is where members serve them with implicit TLS. ``names`` are added to each certificate, besides the member's name
@@ -29,12 +29,14 @@ class Certificates(Struct, frozen=True, kw_only=True):
     names: tuple[str, ...] = ()
     lifetime: Duration = Duration(24 * 3600 * 10**9)
     key: KeyKind = "ec"
-    files: dict[str, str] = field(default_factory=lambda: dict(FILES))
+    files: dict[str, str] = field(default_factory=lambda: dict(DEFAULT_FILES))
     reload: ReloadSignal = ""
 
 
-def certificate_templates(certificates: Certificates | None, folder: str) -> dict[str, str]:
+def certificate_templates(certificates: CertificateSettings | None, folder: str) -> dict[str, str]:
     """Return the values of the ``${certificate.…}`` templates: the paths of the files in a member's directory."""
     return (
-        {} if certificates is None else {f"certificate.{what}": f"{folder}/{path}" for what, path in certificates.files.items()}
+        {}
+        if certificates is None
+        else {f"certificate.{purpose}": f"{folder}/{path}" for purpose, path in certificates.files.items()}
     )

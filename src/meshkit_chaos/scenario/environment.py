@@ -17,16 +17,16 @@ from typing import Any, Final, Literal, TypeVar, cast
 from msgspec import Struct
 
 from meshkit_chaos.faults import LeverName
-from meshkit_chaos.scenario.certificates import Certificates
+from meshkit_chaos.json_codec import convert
+from meshkit_chaos.scenario.certificates import CertificateSettings
 from meshkit_chaos.scenario.metric_sources import ExternalMetrics, TlsFiles
 from meshkit_chaos.slo import Check, Duration
-from meshkit_chaos.slo.codec import convert
 
 Settings = TypeVar("Settings", bound=Struct)
-Backend = Literal["auto", "userspace", "netem"]
-OwnClock = Literal["", "wall", "all"]
+NetworkBackend = Literal["auto", "userspace", "netem"]
+ClockScope = Literal["", "wall", "all"]
 """Which of a member's clocks a fault can change: none, the wall clock, or the wall and monotonic clocks."""
-Demand = Literal["required", "embeds-interpreter", "any"]
+NativeRequirement = Literal["required", "embeds-interpreter", "any"]
 """Which binaries are accepted: only native code, also programs with a bundled interpreter, or any file."""
 
 
@@ -47,7 +47,7 @@ class MemberDescription(Struct, frozen=True, kw_only=True):
     user: str = ""
 
 
-class Joined(Struct, frozen=True, kw_only=True):
+class JoinedTemplate(Struct, frozen=True, kw_only=True):
     """A string that joins one templated item per member, such as etcd's ``--initial-cluster``.
 
     ``of`` limits it to the named members.
@@ -58,14 +58,14 @@ class Joined(Struct, frozen=True, kw_only=True):
     of: tuple[str, ...] = ()
 
 
-class Ready(Struct, frozen=True, kw_only=True):
+class ReadinessCheck(Struct, frozen=True, kw_only=True):
     """The check that shows a member is ready. Deployment fails if it does not succeed in ``within``."""
 
     check: Check
     within: Duration = Duration(20 * 10**9)
 
 
-class Drain(Struct, frozen=True, kw_only=True):
+class DrainSettings(Struct, frozen=True, kw_only=True):
     """The request that drains a member before a graceful stop, and the check that draining has finished.
 
     If ``until`` is None, a successful response to the request is enough.
@@ -76,7 +76,7 @@ class Drain(Struct, frozen=True, kw_only=True):
     within: Duration = Duration(30 * 10**9)
 
 
-class Metrics(Struct, frozen=True, kw_only=True):
+class MetricsSettings(Struct, frozen=True, kw_only=True):
     """The source of the members' metrics: a URL to scrape on each member, or an ``external`` server.
 
     ``url`` is empty if ``external`` is set. For lint, ``names`` lists the known metric names (empty if unknown), and
@@ -93,7 +93,7 @@ class Metrics(Struct, frozen=True, kw_only=True):
     job: str = ""
 
 
-class LeaseTerms(Struct, frozen=True, kw_only=True):
+class LeaderLease(Struct, frozen=True, kw_only=True):
     """A simulated leader's lease, which is valid for ``lasting`` and is renewed at the interval ``renewed``.
 
     ``store`` is the dependency that stores the lease, or empty if the members grant it themselves.
@@ -109,17 +109,17 @@ class SimulatedMesh(Struct, frozen=True, kw_only=True):
 
     election: Duration = Duration(1500 * 10**6)
     rejoin: Duration = Duration(200 * 10**6)
-    lease: LeaseTerms | None = None
+    lease: LeaderLease | None = None
 
 
-class Network(Struct, frozen=True, kw_only=True):
+class NetworkSettings(Struct, frozen=True, kw_only=True):
     """Settings for an isolated network, in which each member has its own network namespace.
 
     ``mtu`` applies to every link, in bytes. ``backend`` is the mechanism that injects network faults.
     """
 
     mtu: int = 1500
-    backend: Backend = "auto"
+    backend: NetworkBackend = "auto"
 
 
 class SecretSource(Struct, frozen=True, kw_only=True):
@@ -129,7 +129,7 @@ class SecretSource(Struct, frozen=True, kw_only=True):
     file: str | None = None
 
 
-OF_BINARY: Final = re.compile(r"\$\{binary\.([^{}$\s]*)\}")
+BINARY_TEMPLATE: Final = re.compile(r"\$\{binary\.([^{}$\s]*)\}")
 """Matches a ``${binary.NAME}`` template, and captures the name."""
 
 
@@ -157,7 +157,7 @@ class NamedLeverDescription(Struct, frozen=True, kw_only=True):
     simulated: Literal["nothing", "unavailable", "new-leader"] = "nothing"
 
 
-class AnsweredCheck(Struct, frozen=True, kw_only=True):
+class StateCheck(Struct, frozen=True, kw_only=True):
     """A check of a member's state, whose result is yes, no or unknown.
 
     With ``prints``, a command must exit with code 0 and its first line of output decides. Without it, exit code 0 means yes and
@@ -168,14 +168,14 @@ class AnsweredCheck(Struct, frozen=True, kw_only=True):
     prints: str | None = None
 
 
-class Observe(Struct, frozen=True, kw_only=True):
+class ObserveSettings(Struct, frozen=True, kw_only=True):
     """The checks and commands that observe a member's state in an attached environment.
 
     ``identity``, ``binary`` and ``configuration`` are commands whose first line of output is the result.
     """
 
-    up: AnsweredCheck
-    paused: AnsweredCheck | None = None
+    up: StateCheck
+    paused: StateCheck | None = None
     identity: tuple[str, ...] = ()
     binary: tuple[str, ...] = ()
     configuration: tuple[str, ...] = ()
@@ -196,7 +196,7 @@ class BinaryDescription(Struct, frozen=True, kw_only=True):
     pass_on: tuple[str, ...] = ()
     forbid_output: tuple[str, ...] = ()
     runtime: str = ""
-    native: Demand = "required"
+    native: NativeRequirement = "required"
     digest: str = ""
     sbom: str = ""
 
@@ -212,7 +212,7 @@ class ClientDescription(Struct, frozen=True, kw_only=True):
     env: dict[str, str] = {}
     ports: tuple[str, ...] = ()
     metrics: str = ""
-    ready: Ready | None = None
+    ready: ReadinessCheck | None = None
     once: bool = False
     user: str = ""
 
@@ -230,11 +230,11 @@ class DependencyDescription(Struct, frozen=True, kw_only=True):
     files: dict[str, str] = {}
     ports: tuple[str, ...] = ()
     metrics: str = ""
-    ready: Ready | None = None
+    ready: ReadinessCheck | None = None
     user: str = ""
 
 
-Described = MemberDescription | ClientDescription | DependencyDescription
+ProgramDescription = MemberDescription | ClientDescription | DependencyDescription
 """Any program that is started with the system under test."""
 
 
@@ -298,40 +298,40 @@ class EnvironmentDescription(Struct, frozen=True, kw_only=True):
     class_name: str
     members: tuple[MemberDescription, ...]
     vars: dict[str, str] = {}
-    joined: dict[str, Joined] = {}
-    ready: Ready | None = None
+    joined: dict[str, JoinedTemplate] = {}
+    ready: ReadinessCheck | None = None
     roles: dict[str, Check] = {}
-    metrics: Metrics | None = None
+    metrics: MetricsSettings | None = None
     logs: tuple[str, ...] = ()
     stop_within: Duration = Duration(2 * 10**9)
     simulated: SimulatedMesh | None = None
     env: dict[str, str] = {}
     secrets: dict[str, SecretSource] = {}
     levers: dict[LeverName, LeverCommand] = {}
-    observe: Observe | None = None
+    observe: ObserveSettings | None = None
     lever_timeout: Duration = Duration(30 * 10**9)
     lever_lag: Duration = Duration(30 * 10**9)
     binaries: dict[str, BinaryDescription] = {}
     clients: tuple[ClientDescription, ...] = ()
-    network: Network | None = None
+    network: NetworkSettings | None = None
     membership: MembershipDescription | None = None
     tls: TlsFiles | None = None
     given: tuple[str, ...] = ()
     lease: str = ""
-    certificates: Certificates | None = None
+    certificates: CertificateSettings | None = None
     named_levers: dict[str, NamedLeverDescription] = {}
     disk: int = 0
-    clock: OwnClock = ""
+    clock: ClockScope = ""
     dependencies: tuple[DependencyDescription, ...] = ()
-    drain: Drain | None = None
+    drain: DrainSettings | None = None
     settings: dict[str, Any] = {}
 
-    def settings_as(self, form: type[Settings]) -> Settings:
+    def settings_as(self, settings_type: type[Settings]) -> Settings:
         """Return the kind-specific ``settings``, converted to their type."""
-        return cast(Settings, convert(self.settings, form))
+        return cast(Settings, convert(self.settings, settings_type))
 
     @property
-    def everyone(self) -> tuple[Described, ...]:
+    def all_programs(self) -> tuple[ProgramDescription, ...]:
         """All members, clients and dependencies."""
         return (*self.members, *self.others)
 
@@ -341,41 +341,41 @@ class EnvironmentDescription(Struct, frozen=True, kw_only=True):
         return (*self.clients, *self.dependencies)
 
     @property
-    def lasting_clients(self) -> tuple[str, ...]:
+    def long_running_clients(self) -> tuple[str, ...]:
         """The names of the clients that run for as long as the system does."""
         return tuple(client.name for client in self.clients if not client.once)
 
     @property
-    def services(self) -> tuple[str, ...]:
+    def dependency_names(self) -> tuple[str, ...]:
         return tuple(dependency.name for dependency in self.dependencies)
 
     @property
-    def ends_within(self) -> Duration:
+    def graceful_stop_timeout(self) -> Duration:
         """The longest time that a graceful stop may take: the drain request, the drain itself, and the exit."""
         return self.stop_within + (self.drain.within * 2 if self.drain is not None else Duration(0))
 
-    def ready_of(self, name: str) -> Ready | None:
+    def readiness_check_of(self, name: str) -> ReadinessCheck | None:
         """Return the readiness check of a member, client or dependency. Clients and dependencies have their own."""
         return next((other.ready for other in self.others if other.name == name), self.ready)
 
     @property
-    def longest_lever(self) -> Duration:
+    def longest_named_lever_timeout(self) -> Duration:
         """The longest timeout among the custom actions."""
         return max((lever.within for lever in self.named_levers.values()), default=Duration(0))
 
     @property
-    def slowest_act(self) -> Duration:
+    def max_action_duration(self) -> Duration:
         """The longest time that any action on a target may take, excluding an attached environment's commands."""
-        return self.ends_within + self.longest_lever + self.longest_ready
+        return self.graceful_stop_timeout + self.longest_named_lever_timeout + self.longest_readiness_timeout
 
     @property
-    def longest_ready(self) -> Duration:
+    def longest_readiness_timeout(self) -> Duration:
         """The longest time that a member or dependency may take to become ready."""
-        those = (self.ready, *(dependency.ready for dependency in self.dependencies))
-        return max((ready.within for ready in those if ready is not None), default=Duration(0))
+        checks = (self.ready, *(dependency.ready for dependency in self.dependencies))
+        return max((ready.within for ready in checks if ready is not None), default=Duration(0))
 
 
-def binary_of(command: tuple[str, ...]) -> str:
+def binary_name_of(command: tuple[str, ...]) -> str:
     """Return the name of the ``${binary.NAME}`` that a command runs, or an empty string for any other program."""
-    found = OF_BINARY.fullmatch(command[0]) if command else None
+    found = BINARY_TEMPLATE.fullmatch(command[0]) if command else None
     return found[1] if found is not None else ""

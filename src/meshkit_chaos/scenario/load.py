@@ -12,26 +12,26 @@ from typing import Any
 from msgspec import Struct
 from pydantic_core import ValidationError
 
+from meshkit_chaos.config.field_defaults import field_default
+from meshkit_chaos.config.model_introspection import KeyPath
+from meshkit_chaos.config.problem_collector import Location, ProblemCollector
+from meshkit_chaos.config.validation import LoadResult, make_load_result, merge_with_yaml_problems, validate_against_model
+from meshkit_chaos.config.validation_errors import to_problems, validation_errors
+from meshkit_chaos.config.yaml_nodes import YamlNode, parse_yaml
 from meshkit_chaos.errors import Problem
-from meshkit_chaos.scenario.admission import Loaded, admitted, loaded, without_echoes
-from meshkit_chaos.scenario.build import Draft, built_scenario
-from meshkit_chaos.scenario.build_environment import built_environment
-from meshkit_chaos.scenario.build_indicators import Surroundings, measured_indicators
-from meshkit_chaos.scenario.environment import EnvironmentDescription, Metrics
-from meshkit_chaos.scenario.exported import Exported
-from meshkit_chaos.scenario.filling import usual
-from meshkit_chaos.scenario.findings import At, Findings
-from meshkit_chaos.scenario.grammar import DefaultsText, ScenariosText
-from meshkit_chaos.scenario.grammar_problems import grammar_problems, refusals
-from meshkit_chaos.scenario.grammar_shape import Place
-from meshkit_chaos.scenario.kinds.choosing import grammar_for
-from meshkit_chaos.scenario.lint import lint_plans, lint_scenarios, lint_unused
+from meshkit_chaos.scenario.build.environment import build_environment_description
+from meshkit_chaos.scenario.build.indicators import LintContext, build_indicators
+from meshkit_chaos.scenario.build.scenarios import ScenarioDraft, build_scenario_draft
+from meshkit_chaos.scenario.environment import EnvironmentDescription, MetricsSettings
+from meshkit_chaos.scenario.grammar.scenarios import DefaultsText, ScenariosText
+from meshkit_chaos.scenario.kinds.grammar_selection import select_grammar
+from meshkit_chaos.scenario.lint.exported_metrics import ExportedSeries
+from meshkit_chaos.scenario.lint.scenarios import lint_plans, lint_scenarios, lint_unused_indicators
 from meshkit_chaos.scenario.model import ScenarioFile
-from meshkit_chaos.scenario.refusal import Refuse
-from meshkit_chaos.scenario.yaml_positions import Node, compose
+from meshkit_chaos.scenario.plan_rejection import RejectionFinder
 from meshkit_chaos.slo import Duration, Indicator
 
-__all__ = ["Loaded", "load_environment", "load_scenarios"]
+__all__ = ["LoadResult", "load_environment", "load_scenarios"]
 
 
 def load_scenarios(
@@ -40,34 +40,34 @@ def load_scenarios(
     path: str,
     environment: EnvironmentDescription | None = None,
     round_every: Duration | None = None,
-    exported: Exported | None = None,
-    refuse: Refuse | None = None,
-) -> Loaded[ScenarioFile]:
+    exported: ExportedSeries | None = None,
+    find_rejections: RejectionFinder | None = None,
+) -> LoadResult[ScenarioFile]:
     """Parse, validate and lint a scenario file. Checks that need an environment run only if one is given.
 
     ``round_every`` is the scrape interval, by default the environment's or 200ms. Queries are checked against ``exported``, the
     series that a target exports. ``find_rejections`` finds reasons why a scenario cannot be planned, and is called only if
     there are no other errors.
     """
-    composed = compose(data, path=path)
-    if composed.root is None:
-        return loaded(None, composed.problems)
-    read = _admitted_scenarios(composed.root, path=path)
-    findings = Findings(path, composed.root)
-    drafts: list[Draft] = []
+    parsed = parse_yaml(data, path=path)
+    if parsed.root is None:
+        return make_load_result(None, parsed.problems)
+    validated = _validate_scenarios(parsed.root, path=path)
+    findings = ProblemCollector(path, parsed.root)
+    drafts: list[ScenarioDraft] = []
     indicators: tuple[Indicator, ...] = ()
-    if read.text is not None:
+    if validated.text is not None:
         metrics = environment.metrics if environment is not None else None
-        every = round_every or (metrics.every if metrics is not None else usual(Metrics.every))
-        around = Surroundings(environment=environment, round_every=every, exported=exported)
-        drafts, indicators = _linted(read, findings, around)
-    right = not any(found.severity == "error" for found in (*composed.problems, *read.problems, *findings.problems))
-    if refuse is not None and environment is not None and right:
-        lint_plans(drafts, environment, refuse)
-    problems = without_echoes(composed, (*read.problems, *findings.problems))
+        every = round_every or (metrics.every if metrics is not None else field_default(MetricsSettings.every))
+        context = LintContext(environment=environment, round_every=every, exported=exported)
+        drafts, indicators = _build_and_lint(validated, findings, context)
+    is_valid = not any(found.severity == "error" for found in (*parsed.problems, *validated.problems, *findings.problems))
+    if find_rejections is not None and environment is not None and is_valid:
+        lint_plans(drafts, environment, find_rejections)
+    problems = merge_with_yaml_problems(parsed, (*validated.problems, *findings.problems))
     scenarios = tuple(draft.scenario for draft in drafts)
-    named = read.text.environment if read.text is not None else None
-    written = (read.text.indicators if read.text is not None else None) or {}
+    named = validated.text.environment if validated.text is not None else None
+    written = (validated.text.indicators if validated.text is not None else None) or {}
     value = ScenarioFile(
         path=path,
         digest=hashlib.sha256(data).hexdigest(),
@@ -77,26 +77,28 @@ def load_scenarios(
         indicators=indicators,
         good_when_down=tuple(name for name, text in written.items() if text.good_when_down),
     )
-    return loaded(value, problems)
+    return make_load_result(value, problems)
 
 
-def load_environment(data: bytes, *, path: str) -> Loaded[EnvironmentDescription]:
+def load_environment(data: bytes, *, path: str) -> LoadResult[EnvironmentDescription]:
     """Parse, validate and lint an environment file."""
-    composed = compose(data, path=path)
-    if composed.root is None:
-        return loaded(None, composed.problems)
-    findings = Findings(path, composed.root)
-    if (chosen := grammar_for(composed.root.data, At(findings, ()))) is None:
-        return loaded(None, findings.problems)
+    parsed = parse_yaml(data, path=path)
+    if parsed.root is None:
+        return make_load_result(None, parsed.problems)
+    findings = ProblemCollector(path, parsed.root)
+    if (chosen := select_grammar(parsed.root.data, Location(findings, ()))) is None:
+        return make_load_result(None, findings.problems)
     grammar, written = chosen
-    text, problems = admitted(grammar, written, root=composed.root, path=path)
+    text, problems = validate_against_model(grammar, written, root=parsed.root, path=path)
     value = None
     if text is not None:
-        value = built_environment(text, at=At(findings, ()), path=path, digest=hashlib.sha256(data).hexdigest())
-    return loaded(value, without_echoes(composed, (*problems, *findings.problems)))
+        value = build_environment_description(
+            text, at=Location(findings, ()), path=path, digest=hashlib.sha256(data).hexdigest()
+        )
+    return make_load_result(value, merge_with_yaml_problems(parsed, (*problems, *findings.problems)))
 
 
-class _Read(Struct, frozen=True, kw_only=True):
+class _ValidatedScenarios(Struct, frozen=True, kw_only=True):
     """The parts of a scenario file that passed validation, and the problems of the rest.
 
     ``positions`` holds the original index of each valid scenario. ``broken`` names the invalid indicators, or is None if their
@@ -110,55 +112,61 @@ class _Read(Struct, frozen=True, kw_only=True):
     defaults_broken: bool = False
 
 
-def _admitted_scenarios(root: Node, *, path: str) -> _Read:
+def _validate_scenarios(root: YamlNode, *, path: str) -> _ValidatedScenarios:
     """Validate a scenario file. If that fails, validate it again without the invalid parts."""
     try:
         text = ScenariosText.model_validate(root.data)
     except ValidationError as error:
-        found = refusals(error)
-        problems = tuple(grammar_problems(found, model=ScenariosText, root=root, path=path))
-        return _rest(root.data, [one["loc"] for one in found], problems)
-    return _Read(text=text, problems=(), positions=tuple(range(len(text.scenarios))))
+        errors = validation_errors(error)
+        problems = tuple(to_problems(errors, model=ScenariosText, root=root, path=path))
+        return _validate_remainder(root.data, [detail["loc"] for detail in errors], problems)
+    return _ValidatedScenarios(text=text, problems=(), positions=tuple(range(len(text.scenarios))))
 
 
-def _rest(data: Any, places: list[Place], problems: tuple[Problem, ...]) -> _Read:
+def _validate_remainder(data: Any, error_paths: list[KeyPath], problems: tuple[Problem, ...]) -> _ValidatedScenarios:
     """Validate a scenario file without the scenarios, indicators and defaults that have errors."""
-    whole = {place[0] for place in places if len(place) == 1} if all(places) else {"scenarios"}
-    if "scenarios" in whole or not isinstance(data, dict):
-        return _Read(text=None, problems=problems)
-    failed = {place[1] for place in places if place[0] == "scenarios" and len(place) > 1}
-    broken = {str(place[1]) for place in places if place[0] == "indicators" and len(place) > 1}
+    invalid_keys = {place[0] for place in error_paths if len(place) == 1} if all(error_paths) else {"scenarios"}
+    if "scenarios" in invalid_keys or not isinstance(data, dict):
+        return _ValidatedScenarios(text=None, problems=problems)
+    failed = {place[1] for place in error_paths if place[0] == "scenarios" and len(place) > 1}
+    broken = {str(place[1]) for place in error_paths if place[0] == "indicators" and len(place) > 1}
     positions = tuple(number for number in range(len(data["scenarios"])) if number not in failed)
-    indicators = {} if "indicators" in whole else data.get("indicators", {})
+    indicators = {} if "indicators" in invalid_keys else data.get("indicators", {})
     rest = {
         "version": 1,
         "indicators": {name: text for name, text in indicators.items() if name not in broken},
         "scenarios": [data["scenarios"][number] for number in positions],
     }
-    defaults_broken = any(place[0] == "defaults" for place in places)
+    defaults_broken = any(place[0] == "defaults" for place in error_paths)
     if not defaults_broken and "defaults" in data:
         rest["defaults"] = data["defaults"]
     try:
         text = ScenariosText.model_validate(rest)
     except ValidationError:
-        return _Read(text=None, problems=problems)
-    unknown = None if "indicators" in whole else frozenset(broken)
-    return _Read(text=text, problems=problems, positions=positions, broken=unknown, defaults_broken=defaults_broken)
+        return _ValidatedScenarios(text=None, problems=problems)
+    unknown = None if "indicators" in invalid_keys else frozenset(broken)
+    return _ValidatedScenarios(
+        text=text, problems=problems, positions=positions, broken=unknown, defaults_broken=defaults_broken
+    )
 
 
-def _linted(read: _Read, findings: Findings, around: Surroundings) -> tuple[list[Draft], tuple[Indicator, ...]]:
+def _build_and_lint(
+    validated: _ValidatedScenarios, findings: ProblemCollector, context: LintContext
+) -> tuple[list[ScenarioDraft], tuple[Indicator, ...]]:
     """Build and lint the valid scenarios and indicators of a file, and return them."""
-    assert read.text is not None
-    at = At(findings, ())
-    measured = measured_indicators(read.text.indicators or {}, at=at.below("indicators"), around=around, broken=read.broken)
-    shared, defaults_at = read.text.defaults or DefaultsText(), at.below("defaults")
+    assert validated.text is not None
+    at = Location(findings, ())
+    measured = build_indicators(
+        validated.text.indicators or {}, at=at.child("indicators"), context=context, broken=validated.broken
+    )
+    shared, defaults_at = validated.text.defaults or DefaultsText(), at.child("defaults")
     drafts = [
-        built_scenario(text, at=at.below("scenarios", place), shared=shared, defaults_at=defaults_at, measured=measured)
-        for text, place in zip(read.text.scenarios, read.positions, strict=True)
+        build_scenario_draft(text, at=at.child("scenarios", place), defaults=shared, defaults_at=defaults_at, measured=measured)
+        for text, place in zip(validated.text.scenarios, validated.positions, strict=True)
     ]
-    lint_scenarios(drafts, measured=measured, broken=read.broken, around=around)
-    if not read.problems:
-        lint_unused(drafts, measured, at=at.below("indicators"))
-    if read.defaults_broken:
+    lint_scenarios(drafts, measured=measured, broken=validated.broken, context=context)
+    if not validated.problems:
+        lint_unused_indicators(drafts, measured, at=at.child("indicators"))
+    if validated.defaults_broken:
         findings.problems[:] = [found for found in findings.problems if found.rule != "MC120"]
-    return drafts, tuple(one.indicator for one in measured.values())
+    return drafts, tuple(analysed.indicator for analysed in measured.values())

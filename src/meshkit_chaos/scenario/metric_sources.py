@@ -41,7 +41,7 @@ class TlsFiles(Struct, frozen=True, kw_only=True):
     insecure: bool = False
 
 
-class Access(Struct, frozen=True, kw_only=True):
+class ServerAccess(Struct, frozen=True, kw_only=True):
     """The URL and credentials of a metrics server. ``url`` may contain ``${var.NAME}``; ``timeout`` is per request."""
 
     url: str
@@ -62,7 +62,7 @@ class Access(Struct, frozen=True, kw_only=True):
         return found
 
 
-class GrafanaDetails(Struct, frozen=True, kw_only=True):
+class GrafanaSettings(Struct, frozen=True, kw_only=True):
     """The Grafana data source to query, selected by ``uid`` or ``name``.
 
     ``via`` selects the data source proxy or Grafana's query API. ``annotations`` marks the time in which each fault was active
@@ -83,7 +83,7 @@ class ExternalMetrics(Struct, frozen=True, kw_only=True):
     ``tenant`` is the Mimir tenant.
     """
 
-    access: Access
+    access: ServerAccess
     every: Duration
     lag: Duration
     member_label: str = "instance"
@@ -91,10 +91,10 @@ class ExternalMetrics(Struct, frozen=True, kw_only=True):
     flavour: Flavour = "prometheus"
     tenant: str = ""
     select: str = ""
-    grafana: GrafanaDetails | None = None
+    grafana: GrafanaSettings | None = None
 
     @property
-    def patience(self) -> Duration:
+    def slow_response_allowance(self) -> Duration:
         """The extra time to wait for a server that responds slowly."""
         return self.access.timeout * 3
 

@@ -9,7 +9,7 @@ from msgspec import Struct
 from meshkit_chaos.faults import ParameterValue
 from meshkit_chaos.slo import Band, Check, Duration, Indicator, Objective, Ratio
 
-Importance = Literal["low", "medium", "high", "critical"]
+ScenarioSeverity = Literal["low", "medium", "high", "critical"]
 
 
 class Target(Struct, frozen=True, kw_only=True):
@@ -56,9 +56,11 @@ class FaultStep(Struct, frozen=True, kw_only=True, tag_field="step", tag="fault"
     between: UntilStep | None = None
 
     @property
-    def waits_for(self) -> tuple[tuple[str, UntilStep], ...]:
+    def wait_conditions(self) -> tuple[tuple[str, UntilStep], ...]:
         """The step's ``when`` and ``between`` conditions that are set, each with its YAML key."""
-        return tuple((name, one) for name, one in (("when", self.when), ("between", self.between)) if one is not None)
+        return tuple(
+            (name, condition) for name, condition in (("when", self.when), ("between", self.between)) if condition is not None
+        )
 
 
 class WaitStep(Struct, frozen=True, kw_only=True, tag_field="step", tag="wait"):
@@ -187,7 +189,7 @@ class Scenario(Struct, frozen=True, kw_only=True):
     description: str = ""
     tags: tuple[str, ...] = ()
     owner: str = ""
-    severity: Importance = "medium"
+    severity: ScenarioSeverity = "medium"
     modules: tuple[str, ...] = ()
     prerequisites: tuple[Prerequisite, ...] = ()
     steady_state: SteadyState
@@ -204,20 +206,20 @@ class Scenario(Struct, frozen=True, kw_only=True):
     @property
     def quiet(self) -> bool:
         """Whether no step injects a fault, so that the system is only observed."""
-        return not any(map(injects, self.steps))
+        return not any(map(contains_fault, self.steps))
 
     def indicator(self, name: str) -> Indicator:
         """Return the scenario's indicator with the given name."""
         return next(indicator for indicator in self.indicators if indicator.name == name)
 
 
-def injects(step: Step) -> bool:
+def contains_fault(step: Step) -> bool:
     """Return whether a step is a fault step or contains one."""
     match step:
         case ParallelStep():
-            return any(injects(one) for branch in step.branches for one in branch)
+            return any(contains_fault(child) for branch in step.branches for child in branch)
         case RepeatStep():
-            return any(map(injects, step.steps))
+            return any(map(contains_fault, step.steps))
     return isinstance(step, FaultStep)
 
 

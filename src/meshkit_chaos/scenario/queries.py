@@ -5,8 +5,8 @@ from __future__ import annotations
 from msgspec import Struct
 
 from meshkit_chaos import promql
-from meshkit_chaos.promql.emptiness import is_filter
-from meshkit_chaos.promql.syntax import walk
+from meshkit_chaos.promql.empty_results import is_filter
+from meshkit_chaos.promql.syntax_tree import walk
 from meshkit_chaos.slo import Band
 
 
@@ -25,37 +25,37 @@ class QueryFacts(Struct, frozen=True, kw_only=True):
     single: bool
     counter: bool
 
-    def pointless(self, band: Band) -> str | None:
+    def constant_result_reason(self, band: Band) -> str | None:
         """Return why the query can never be bad, or never be good, under a threshold. None if it can be both."""
-        never = promql.never_bad(self.query, band) or promql.never_good(self.query, band)
-        return never or self.filters or promql.fills_missing(self.query)
+        never = promql.explain_never_bad(self.query, band) or promql.explain_never_good(self.query, band)
+        return never or self.filters or promql.describe_default_value(self.query)
 
     @property
-    def always_fires(self) -> str | None:
+    def always_fires_reason(self) -> str | None:
         """Why the query, used as an alert, would fire whenever it has data. None if it would not."""
         if any(map(is_filter, walk(self.query.root))) and self.query.kind == "vector":
             return None
         return "this alert has no comparison that filters its series, so it fires whenever it has data and can never be good"
 
 
-class Unreadable(Struct, frozen=True):
+class InvalidQuery(Struct, frozen=True):
     """The result for a PromQL query that cannot be parsed, with the reason in one sentence."""
 
     reason: str
 
 
-def query_facts(text: str) -> QueryFacts | Unreadable:
+def analyse_query(text: str) -> QueryFacts | InvalidQuery:
     """Parse and analyse a PromQL query. A query outside the supported subset gives ``InvalidQuery``."""
     try:
         query = promql.parse(text)
     except promql.PromQLError as error:
-        return Unreadable(str(error))
+        return InvalidQuery(str(error))
     plain = query.plain_selector
     return QueryFacts(
         query=query,
         metrics=frozenset(query.metric_names),
-        filters=promql.filtering_comparison(query),
+        filters=promql.describe_filtering_comparison(query),
         longest_window_ns=max(promql.range_windows(query), default=0),
-        single=promql.surely_single(query),
+        single=promql.returns_at_most_one_series(query),
         counter=plain is not None and bool(plain.metric),
     )

@@ -20,5 +20,5 @@ def scrape_config_of(environment: EnvironmentDescription) -> ScrapeConfig:
     if metrics is not None and metrics.external is not None:
         return ScrapeConfig(member_label=metrics.external.member_label)
     job = job_of(environment)
-    others = [one.name for one in environment.clients] + [one.name for one in environment.dependencies]
+    others = [service.name for service in environment.clients] + [service.name for service in environment.dependencies]
     return ScrapeConfig(jobs={member.name: job for member in environment.members} | {name: name for name in others})

@@ -6,21 +6,21 @@ from typing import Final
 
 from meshkit_chaos.scenario.model import FaultStep, ParallelStep, Ramp, RepeatStep, Step
 
-MOST_STEPS: Final = 2000
+MAX_STEPS: Final = 2000
 """A longer plan would be possible, but too long for anyone to read."""
 
 
-def steps_in_all(steps: tuple[Step, ...]) -> int:
+def count_expanded_steps(steps: tuple[Step, ...]) -> int:
     """Count the steps of a run with repetitions and ramps expanded. Members targeted one at a time count once."""
     total = 0
     for step in steps:
         match step:
             case RepeatStep():
-                total += step.times * (1 + steps_in_all(step.steps))
+                total += step.times * (1 + count_expanded_steps(step.steps))
             case ParallelStep():
-                total += sum(steps_in_all(branch) for branch in step.branches)
-            case FaultStep(ramp=Ramp(steps=moves)):
-                total += 1 + moves
+                total += sum(count_expanded_steps(branch) for branch in step.branches)
+            case FaultStep(ramp=Ramp(steps=ramp_steps)):
+                total += 1 + ramp_steps
             case _:
                 total += 1
     return total

@@ -9,15 +9,15 @@ import re
 from dataclasses import dataclass
 from typing import Final
 
-from meshkit_chaos.scenario.near_names import close_names
+from meshkit_chaos.config.name_suggestions import close_names
 
 _REFERENCE: Final = re.compile(r"\$\{([^{}$\s]*)\}")
-OF_OTHERS: Final = ("client.", "dependency.")
-EVERY_MEMBER: Final = ("member.name", "member.index", "member.host", "member.dir", "environment.dir")
+NON_MEMBER_PREFIXES: Final = ("client.", "dependency.")
+MEMBER_TEMPLATES: Final = ("member.name", "member.index", "member.host", "member.dir", "environment.dir")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class TemplateValues:
+class TemplateNames:
     """The names that templates may refer to. A group is None if its names are unknown, and then accepts any name.
 
     ``others`` holds the full names for clients and dependencies, such as ``client.load.host``.
@@ -28,7 +28,7 @@ class TemplateValues:
     joined: frozenset[str] | None = None
     secrets: frozenset[str] | None = None
     binaries: frozenset[str] | None = frozenset()
-    member: tuple[str, ...] = EVERY_MEMBER
+    member: tuple[str, ...] = MEMBER_TEMPLATES
     others: frozenset[str] | None = frozenset()
     certificates: frozenset[str] | None = frozenset()
 
@@ -49,40 +49,40 @@ class TemplateValues:
         below = (f"{group}.{name}" for group, names in self._groups.items() for name in sorted(names or ()))
         return (*self.member, *below, *sorted(self.others or ()))
 
-    def has(self, name: str) -> bool:
+    def accepts(self, name: str) -> bool:
         """Return whether a template name is known, or belongs to a group whose names are unknown."""
         group, _, rest = name.rpartition(".")
         if group in self._groups and self._groups[group] is None:
             return bool(rest)
-        if self.others is None and name.startswith(OF_OTHERS):
+        if self.others is None and name.startswith(NON_MEMBER_PREFIXES):
             return True
         return name in self.names()
 
 
-def references(text: str) -> tuple[str, ...]:
+def template_references(text: str) -> tuple[str, ...]:
     """Return the names in a string's ``${…}`` templates, in order."""
     return tuple(found[1] for found in _REFERENCE.finditer(text))
 
 
-def template_problem(text: str, known: TemplateValues) -> tuple[str, str] | None:
+def template_problem(text: str, known: TemplateNames) -> tuple[str, str] | None:
     """Return a message and a hint for the first malformed or unknown template in a string, or None."""
     if "${" in _REFERENCE.sub("", text):
         return "a ${…} template has no closing brace, or contains more than a name", "for example, ${member.name}"
-    for name in references(text):
-        if not known.has(name):
-            return f"unknown template ${{{name}}}", _hint(name, known.names())
+    for name in template_references(text):
+        if not known.accepts(name):
+            return f"unknown template ${{{name}}}", _unknown_template_hint(name, known.names())
     return None
 
 
-def _hint(name: str, names: tuple[str, ...]) -> str:
+def _unknown_template_hint(name: str, names: tuple[str, ...]) -> str:
     """Return a hint for an unknown template: a similar name, or else the valid names.
 
     A name is suggested only if its last part is similar too, because a shared ``member.`` makes any two names look alike.
     """
     group, _, last = name.rpartition(".")
-    similar = [one for one in names if not group or close_names(last, [one.rpartition(".")[2]], cutoff=0.55)]
+    similar = [candidate for candidate in names if not group or close_names(last, [candidate.rpartition(".")[2]], cutoff=0.55)]
     if near := close_names(name, similar):
         return f"did you mean ${{{near[0]}}}?"
     if not names:
         return "no template is available for this key; write the value literally"
-    return f"valid here: {', '.join([one for one in names if one.startswith(f'{group}.')] or names)}"
+    return f"valid here: {', '.join([candidate for candidate in names if candidate.startswith(f'{group}.')] or names)}"

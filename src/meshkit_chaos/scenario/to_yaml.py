@@ -12,8 +12,9 @@ from typing import Any, Final, assert_never
 import yaml
 
 from meshkit_chaos import promql
+from meshkit_chaos.config.field_defaults import field_default
 from meshkit_chaos.faults import CATALOGUE
-from meshkit_chaos.scenario.filling import usual
+from meshkit_chaos.scenario.lint.probe_selectors import probes_read_by
 from meshkit_chaos.scenario.model import (
     CheckPrerequisite,
     FaultStep,
@@ -31,26 +32,29 @@ from meshkit_chaos.scenario.model import (
     UntilStep,
     WaitStep,
 )
-from meshkit_chaos.scenario.probed import probes_read
 from meshkit_chaos.slo import Check, Duration, HttpCheck, Indicator, Objective, Probe, Ratio, TcpCheck
 
-_WIDTH: Final = 110
-_NO_TIME: Final = Duration(0)
-Keys = dict[str, Any]
+_LINE_WIDTH: Final = 110
+_ZERO_DURATION: Final = Duration(0)
+YamlMapping = dict[str, Any]
 
 
-def written_scenario(scenario: Scenario, *, environment: str | None) -> str:
+def scenario_to_yaml(scenario: Scenario, *, environment: str | None) -> str:
     """Return a YAML file with one scenario. ``environment`` is the path of the environment file that it names."""
     used = used_indicators(scenario)
-    document: Keys = {"version": 1}
+    document: YamlMapping = {"version": 1}
     if environment is not None:
         document["environment"] = environment
-    document["indicators"] = {one.name: _indicator(one) for one in scenario.indicators if one.name in used}
-    document["scenarios"] = [_scenario(scenario)]
-    return yaml.dump(document, Dumper=_Plain, sort_keys=False, allow_unicode=True, width=_WIDTH, default_flow_style=None)
+    document["indicators"] = {
+        indicator.name: _dump_indicator(indicator) for indicator in scenario.indicators if indicator.name in used
+    }
+    document["scenarios"] = [_dump_scenario(scenario)]
+    return yaml.dump(
+        document, Dumper=_NoAliasDumper, sort_keys=False, allow_unicode=True, width=_LINE_WIDTH, default_flow_style=None
+    )
 
 
-class _Plain(yaml.SafeDumper):
+class _NoAliasDumper(yaml.SafeDumper):
     """A YAML dumper that repeats values instead of writing anchors and aliases, which are harder to read."""
 
     def ignore_aliases(self, data: object) -> bool:
@@ -60,20 +64,22 @@ class _Plain(yaml.SafeDumper):
 
 def used_indicators(scenario: Scenario) -> frozenset[str]:
     """Return the indicators that a scenario refers to, and those whose probes their queries read."""
-    named = _named_indicators(scenario)
-    probes = [one.name for one in scenario.indicators if one.probe is not None]
-    queries = (promql.parse(one.query) for one in scenario.indicators if one.name in named)
-    return named.union(*(probes_read(query, probes) for query in queries))
+    named = _referenced_indicators(scenario)
+    probes = [indicator.name for indicator in scenario.indicators if indicator.probe is not None]
+    queries = (promql.parse(indicator.query) for indicator in scenario.indicators if indicator.name in named)
+    return named.union(*(probes_read_by(query, probes) for query in queries))
 
 
-def _named_indicators(scenario: Scenario) -> frozenset[str]:
+def _referenced_indicators(scenario: Scenario) -> frozenset[str]:
     """Return the names of the indicators that a scenario refers to directly."""
-    needed = (need.indicator for need in scenario.prerequisites if isinstance(need, IndicatorPrerequisite))
+    required = (
+        prerequisite.indicator for prerequisite in scenario.prerequisites if isinstance(prerequisite, IndicatorPrerequisite)
+    )
     return frozenset(
         [
             *scenario.steady_state.indicators,
-            *needed,
-            *_waited_for(scenario.steps),
+            *required,
+            *_awaited_indicators(scenario.steps),
             *(objective.indicator for objective in scenario.objectives),
             *(rail.indicator for rail in scenario.guard_rails),
             *scenario.rollback.verify,
@@ -81,185 +87,204 @@ def _named_indicators(scenario: Scenario) -> frozenset[str]:
     )
 
 
-def _waited_for(steps: tuple[Step, ...]) -> Iterator[str]:
+def _awaited_indicators(steps: tuple[Step, ...]) -> Iterator[str]:
     """Yield the name of each indicator that the steps, including nested ones, wait for."""
     for step in steps:
         match step:
             case UntilStep():
                 yield step.until
             case FaultStep():
-                yield from (one.until for _, one in step.waits_for)
+                yield from (condition.until for _, condition in step.wait_conditions)
             case ParallelStep():
                 for branch in step.branches:
-                    yield from _waited_for(branch)
+                    yield from _awaited_indicators(branch)
             case RepeatStep():
-                yield from _waited_for(step.steps)
+                yield from _awaited_indicators(step.steps)
 
 
-def _scenario(scenario: Scenario) -> Keys:
+def _dump_scenario(scenario: Scenario) -> YamlMapping:
     """Convert a scenario to its YAML mapping, without default values."""
-    keys: Keys = {"id": scenario.id, "title": scenario.title}
-    keys |= _given(description=scenario.description, owner=scenario.owner)
-    keys |= _unless(usual(Scenario.severity), severity=scenario.severity)
-    keys |= _given(tags=list(scenario.tags), modules=list(scenario.modules))
+    keys: YamlMapping = {"id": scenario.id, "title": scenario.title}
+    keys |= _omit_empty(description=scenario.description, owner=scenario.owner)
+    keys |= _omit_default(field_default(Scenario.severity), severity=scenario.severity)
+    keys |= _omit_empty(tags=list(scenario.tags), modules=list(scenario.modules))
     steady = scenario.steady_state
     if steady.indicators:  # optional in a scenario without faults
-        within = _unless(str(_NO_TIME), within=str(steady.within))
+        within = _omit_default(str(_ZERO_DURATION), within=str(steady.within))
         keys["steady_state"] = {"for": str(steady.lasting)} | within | {"indicators": list(steady.indicators)}
-    keys |= _given(prerequisites=[_prerequisite(need) for need in scenario.prerequisites])
-    keys |= _unless(str(_NO_TIME), spread=str(scenario.spread))
-    keys["steps"] = _Numbered().sequence(scenario.steps)
-    keys["objectives"] = [_objective(objective) for objective in scenario.objectives]
+    keys |= _omit_empty(prerequisites=[_dump_prerequisite(prerequisite) for prerequisite in scenario.prerequisites])
+    keys |= _omit_default(str(_ZERO_DURATION), spread=str(scenario.spread))
+    keys["steps"] = _StepDumper().dump_steps(scenario.steps)
+    keys["objectives"] = [_dump_objective(objective) for objective in scenario.objectives]
     rails = [{"indicator": rail.indicator, "bad_for": str(rail.bad_for)} for rail in scenario.guard_rails]
-    rollback = _unless(str(usual(Rollback.within)), within=str(scenario.rollback.within))
-    keys |= _given(guard_rails=rails, rollback=rollback | _given(verify=list(scenario.rollback.verify)))
+    rollback = _omit_default(str(field_default(Rollback.within)), within=str(scenario.rollback.within))
+    keys |= _omit_empty(guard_rails=rails, rollback=rollback | _omit_empty(verify=list(scenario.rollback.verify)))
     if scenario.repeats != Repeats():
         keys["repeats"] = {"up_to": scenario.repeats.up_to, "fail_at": scenario.repeats.fail_at}
-    keys |= _given(blast_radius=_given(members=scenario.blast_radius.members, share=_text(scenario.blast_radius.share)))
-    return keys | _unless(str(usual(Scenario.timeout)), timeout=str(scenario.timeout))
+    keys |= _omit_empty(
+        blast_radius=_omit_empty(members=scenario.blast_radius.members, share=_optional_str(scenario.blast_radius.share))
+    )
+    return keys | _omit_default(str(field_default(Scenario.timeout)), timeout=str(scenario.timeout))
 
 
-def _given(**keys: Any) -> Keys:
+def _omit_empty(**keys: Any) -> YamlMapping:
     """Return the keyword arguments whose values are neither None nor empty."""
     return {name: value for name, value in keys.items() if value not in (None, "", [], {}, ())}
 
 
-def _unless(default: object, **keys: Any) -> Keys:
+def _omit_default(default: object, **keys: Any) -> YamlMapping:
     """Return the keyword arguments whose values differ from ``default``."""
     return {name: value for name, value in keys.items() if value != default}
 
 
-def _text(value: Duration | Ratio | None) -> str | None:
+def _optional_str(value: Duration | Ratio | None) -> str | None:
     return None if value is None else str(value)
 
 
-def _indicator(indicator: Indicator) -> Keys:
+def _dump_indicator(indicator: Indicator) -> YamlMapping:
     """Convert an indicator to its YAML mapping."""
-    keys: Keys = {"alert": indicator.query} if indicator.alert else {"promql": indicator.query, "good": str(indicator.band)}
+    keys: YamlMapping = (
+        {"alert": indicator.query} if indicator.alert else {"promql": indicator.query, "good": str(indicator.band)}
+    )
     if indicator.probe is not None:
-        keys["probe"] = _probe(indicator.probe)
-    keys |= _unless("state", kind=indicator.kind) | _unless("unknown", missing=indicator.missing)
-    return keys | _given(description=indicator.description)
+        keys["probe"] = _dump_probe(indicator.probe)
+    keys |= _omit_default("state", kind=indicator.kind) | _omit_default("unknown", missing=indicator.missing)
+    return keys | _omit_empty(description=indicator.description)
 
 
-def _probe(probe: Probe) -> Keys:
+def _dump_probe(probe: Probe) -> YamlMapping:
     """Convert a probe to its YAML mapping."""
-    return {**_check(probe.check), "every": str(probe.every), "timeout": str(probe.timeout)} | _unless(
+    return {**_dump_check(probe.check), "every": str(probe.every), "timeout": str(probe.timeout)} | _omit_default(
         "", **{"from": probe.asked_from}
     )
 
 
-def _check(check: Check) -> Keys:
+def _dump_check(check: Check) -> YamlMapping:
     """Convert an HTTP, TCP or command check to its YAML mapping."""
     match check:
         case HttpCheck():
-            keys: Keys = {"url": check.url} | _unless("GET", method=check.method)
-            keys |= _unless(None, body=check.body) | _given(headers=dict(check.headers))
-            keys |= _unless([200], status=list(check.status)) | _given(path=check.path, equals_path=check.equals_path)
-            return {"http": keys | _unless(None, equals=_scalar(check.equals))}
+            keys: YamlMapping = {"url": check.url} | _omit_default("GET", method=check.method)
+            keys |= _omit_default(None, body=check.body) | _omit_empty(headers=dict(check.headers))
+            keys |= _omit_default([200], status=list(check.status)) | _omit_empty(
+                path=check.path, equals_path=check.equals_path
+            )
+            return {"http": keys | _omit_default(None, equals=_dump_scalar(check.equals))}
         case TcpCheck():
-            talk = _given(send=check.send, expect=check.expect, until=check.until) | _unless(False, binary=check.binary)
-            return {"tcp": {"address": check.address} | talk}
+            exchange = _omit_empty(send=check.send, expect=check.expect, until=check.until) | _omit_default(
+                False, binary=check.binary
+            )
+            return {"tcp": {"address": check.address} | exchange}
         case _:
             return {"command": list(check.argv)}
 
 
-def _scalar(value: str | float | bool | None) -> str | float | int | bool | None:
+def _dump_scalar(value: str | float | bool | None) -> str | float | int | bool | None:
     """Convert a whole float to an int, and return any other value unchanged."""
     return int(value) if isinstance(value, float) and value.is_integer() else value
 
 
-def _prerequisite(need: Prerequisite) -> Keys:
+def _dump_prerequisite(prerequisite: Prerequisite) -> YamlMapping:
     """Convert a prerequisite to its YAML mapping."""
-    match need:
+    match prerequisite:
         case MembersPrerequisite():
-            return {"members": str(need.up)} | _given(role=need.role)
+            return {"members": str(prerequisite.up)} | _omit_empty(role=prerequisite.role)
         case IndicatorPrerequisite():
-            return {"indicator": need.indicator, "within": str(need.within)}
+            return {"indicator": prerequisite.indicator, "within": str(prerequisite.within)}
         case CheckPrerequisite():
-            return {"name": need.name, "check": _check(need.check), "within": str(need.within)}
+            return {"name": prerequisite.name, "check": _dump_check(prerequisite.check), "within": str(prerequisite.within)}
 
 
-def _objective(objective: Objective) -> Keys:
+def _dump_objective(objective: Objective) -> YamlMapping:
     """Convert an objective to its YAML mapping, without default values."""
-    keys: Keys = {objective.form: objective.indicator}
-    keys |= _unless(f"{objective.form}-{objective.indicator}", id=objective.id)
+    keys: YamlMapping = {objective.form: objective.indicator}
+    keys |= _omit_default(f"{objective.form}-{objective.indicator}", id=objective.id)
     match objective.form:
         case "converge" | "recover":
-            keys |= _given(within=_text(objective.within), after=objective.after, onset_within=_text(objective.onset_within))
-            keys |= _unless(str(usual(Objective.settle)), settle=str(objective.settle))
-            keys |= _unless("required", disturbance=objective.disturbance) | _unless("counted", flaps=objective.flaps)
+            keys |= _omit_empty(
+                within=_optional_str(objective.within),
+                after=objective.after,
+                onset_within=_optional_str(objective.onset_within),
+            )
+            keys |= _omit_default(str(field_default(Objective.settle)), settle=str(objective.settle))
+            keys |= _omit_default("required", disturbance=objective.disturbance) | _omit_default(
+                "counted", flaps=objective.flaps
+            )
         case "stay":
-            keys |= _given(during=objective.during, tolerate=_text(objective.tolerate))
-            keys |= _unless("0%", allowed=str(objective.allowed))
+            keys |= _omit_empty(during=objective.during, tolerate=_optional_str(objective.tolerate))
+            keys |= _omit_default("0%", allowed=str(objective.allowed))
         case _:
             assert_never(objective.form)
-    return keys | _unless(False, informational=objective.informational)
+    return keys | _omit_default(False, informational=objective.informational)
 
 
-class _Numbered:
+class _StepDumper:
     """A converter of steps to YAML mappings that counts them, so that it can omit ids that match the default."""
 
     def __init__(self) -> None:
         self._number = 0
 
-    def sequence(self, steps: tuple[Step, ...]) -> list[Keys]:
-        return [self._step(step) for step in steps]
+    def dump_steps(self, steps: tuple[Step, ...]) -> list[YamlMapping]:
+        return [self._dump_step(step) for step in steps]
 
-    def _step(self, step: Step) -> Keys:
+    def _dump_step(self, step: Step) -> YamlMapping:
         """Convert one step to its YAML mapping, omitting a default id."""
         self._number += 1
-        name = _unless(f"{type(step).__struct_config__.tag}-{self._number}", id=step.id)
+        name = _omit_default(f"{type(step).__struct_config__.tag}-{self._number}", id=step.id)
         match step:
             case FaultStep():
-                return self._fault(step)
+                return self._dump_fault_step(step)
             case WaitStep():
-                return {"wait": str(step.wait)} | _unless(str(_NO_TIME), jitter=str(step.jitter)) | name
+                return {"wait": str(step.wait)} | _omit_default(str(_ZERO_DURATION), jitter=str(step.jitter)) | name
             case UntilStep():
-                return {"until": step.until, **_until(step)} | name
+                return {"until": step.until, **_dump_wait_options(step)} | name
             case RevertStep():
                 return {"revert": step.revert} | name
             case ParallelStep():
-                return {"parallel": [self.sequence(branch) for branch in step.branches]} | name
+                return {"parallel": [self.dump_steps(branch) for branch in step.branches]} | name
             case RepeatStep():
-                times = _unless(str(_NO_TIME), every=str(step.every), jitter=str(step.jitter))
-                return {"repeat": step.times, **times} | name | {"steps": self.sequence(step.steps)}
+                times = _omit_default(str(_ZERO_DURATION), every=str(step.every), jitter=str(step.jitter))
+                return {"repeat": step.times, **times} | name | {"steps": self.dump_steps(step.steps)}
 
-    def _fault(self, step: FaultStep) -> Keys:
+    def _dump_fault_step(self, step: FaultStep) -> YamlMapping:
         """Convert a fault step to its YAML mapping.
 
         The id is always written, because seeded random choices depend on it and must not change with the step's position.
         """
-        keys: Keys = {"fault": step.fault, "id": step.id, "target": _target(step.target)}
-        keys |= {name: {"until": one.until, **_until(one)} for name, one in step.waits_for}
-        keys |= _given(hold=_text(step.hold))
-        keys |= _given(**{"with": dict(_parameters(step))})
+        keys: YamlMapping = {"fault": step.fault, "id": step.id, "target": _dump_target(step.target)}
+        keys |= {name: {"until": condition.until, **_dump_wait_options(condition)} for name, condition in step.wait_conditions}
+        keys |= _omit_empty(hold=_optional_str(step.hold))
+        keys |= _omit_empty(**{"with": dict(_non_default_parameters(step))})
         if (ramp := step.ramp) is not None:
-            keys["ramp"] = {"parameter": ramp.parameter, "to": _scalar(ramp.to), "over": str(ramp.over), "steps": ramp.steps}
+            keys["ramp"] = {
+                "parameter": ramp.parameter,
+                "to": _dump_scalar(ramp.to),
+                "over": str(ramp.over),
+                "steps": ramp.steps,
+            }
         return keys
 
 
-def _parameters(step: FaultStep) -> Iterator[tuple[str, Any]]:
+def _non_default_parameters(step: FaultStep) -> Iterator[tuple[str, Any]]:
     """Yield the name and value of each fault parameter that differs from its default."""
     fault = CATALOGUE.get(step.fault)
-    usual = {parameter.name: parameter.default for parameter in fault.parameters} if fault is not None else {}
-    return ((name, _scalar(value)) for name, value in step.parameters.items() if usual.get(name) != value)
+    defaults = {parameter.name: parameter.default for parameter in fault.parameters} if fault is not None else {}
+    return ((name, _dump_scalar(value)) for name, value in step.parameters.items() if defaults.get(name) != value)
 
 
-def _until(step: UntilStep) -> Keys:
+def _dump_wait_options(step: UntilStep) -> YamlMapping:
     """Return the ``is``, ``timeout`` and ``or_go_on`` keys of a wait condition, without default values."""
-    keys = _unless("good", **{"is": step.state}) | {"timeout": str(step.timeout)}
-    return keys | _unless(False, or_go_on=step.or_go_on)
+    keys = _omit_default("good", **{"is": step.state}) | {"timeout": str(step.timeout)}
+    return keys | _omit_default(False, or_go_on=step.or_go_on)
 
 
-def _target(target: Target) -> Keys:
+def _dump_target(target: Target) -> YamlMapping:
     """Convert a fault target to its YAML mapping."""
-    given = _given(
+    given = _omit_empty(
         names=list(target.names),
         role=target.role,
         not_role=target.not_role,
         count=target.count,
-        share=_text(target.share),
+        share=_optional_str(target.share),
         dependency=target.dependency,
     )
-    return given | _unless(False, same=target.same)
+    return given | _omit_default(False, same=target.same)

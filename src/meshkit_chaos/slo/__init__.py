@@ -1,9 +1,9 @@
 """Value types for SLIs and SLOs: quantities, thresholds, indicators, probes and objectives. No clock or I/O."""
 
-from meshkit_chaos.slo.band import Band, Goodness
 from meshkit_chaos.slo.objective import Form, Indicator, IndicatorKind, Missing, Objective, PhaseName
 from meshkit_chaos.slo.probe import Check, CheckResult, CommandCheck, HttpCheck, Probe, TcpCheck
 from meshkit_chaos.slo.quantities import Duration, Ratio
+from meshkit_chaos.slo.threshold import Band, Goodness
 
 __all__ = [
     "Band",

@@ -13,7 +13,7 @@ ABSENT: Final = object()
 _QUOTED: Final = r""""(?:[^"\\]|\\.)*+"|'(?:[^'\\]|\\.)*+'"""
 _STEP: Final = re.compile(rf"\.?\[({_QUOTED}|[0-9]+)\]|\.({_QUOTED}|(?:[^.\[\\]|\\.)++)", re.DOTALL)
 _ESCAPE: Final = re.compile(r"\\(.)", re.DOTALL)
-_LONGEST_INDEX: Final = 18
+_MAX_INDEX_DIGITS: Final = 18
 
 
 def value_at(document: Any, path: str) -> Any:
@@ -22,35 +22,35 @@ def value_at(document: Any, path: str) -> Any:
     A key that contains a dot is written ``a["b.c"]``, ``a."b.c"`` or ``a.b\.c``. The path is first tried as a plain split at
     every dot, so a key that contains brackets, quotes or backslashes needs no escaping.
     """
-    found = _walk(document, path.split("."))
-    if found is ABSENT and (keys := _keys(path)) is not None:
-        return _walk(document, keys)
+    found = _follow_keys(document, path.split("."))
+    if found is ABSENT and (keys := _split_path(path)) is not None:
+        return _follow_keys(document, keys)
     return found
 
 
 def dotted_key_hint(document: Any, path: str) -> str:
     """Return a hint with the correct spelling if ``path`` fails because a key contains a dot, or an empty string."""
-    spelt = next(_spellings(document, path.split(".")), path).removeprefix(".")
+    spelt = next(_existing_paths(document, path.split(".")), path).removeprefix(".")
     return "" if spelt == path.removeprefix(".") else f" (a key contains a dot: write {spelt})"
 
 
-def _spellings(document: Any, parts: list[str]) -> Iterator[str]:
+def _existing_paths(document: Any, parts: list[str]) -> Iterator[str]:
     """Yield every existing JSON path that results from joining adjacent ``parts`` into keys with dots."""
     if not parts:
         yield ""
     for size in range(1, len(parts) + 1):
         key = ".".join(parts[:size])
-        if (inner := _walk(document, [key])) is not ABSENT:
+        if (inner := _follow_keys(document, [key])) is not ABSENT:
             step = f".{key}" if size == 1 else f'["{key}"]'
-            yield from (step + rest for rest in _spellings(inner, parts[size:]))
+            yield from (step + rest for rest in _existing_paths(inner, parts[size:]))
 
 
-def _walk(document: Any, keys: Iterable[str]) -> Any:
+def _follow_keys(document: Any, keys: Iterable[str]) -> Any:
     """Return the JSON value that a sequence of keys and list indices leads to, or ``ABSENT``."""
     for key in keys:
         if isinstance(document, dict) and key in document:
             document = document[key]
-        elif isinstance(document, list) and key.isdecimal() and len(key) <= _LONGEST_INDEX and int(key) < len(document):
+        elif isinstance(document, list) and key.isdecimal() and len(key) <= _MAX_INDEX_DIGITS and int(key) < len(document):
             document = document[int(key)]
         else:
             return ABSENT
@@ -58,13 +58,13 @@ def _walk(document: Any, keys: Iterable[str]) -> Any:
 
 
 @lru_cache(maxsize=256)
-def _keys(path: str) -> tuple[str, ...] | None:
+def _split_path(path: str) -> tuple[str, ...] | None:
     """Split a JSON path into unescaped keys. Return None for an unclosed quote or bracket, or an empty key."""
-    text, place, keys = f".{path}", 0, []
-    while place < len(text):
-        step = _STEP.match(text, place)
+    text, offset, keys = f".{path}", 0, []
+    while offset < len(text):
+        step = _STEP.match(text, offset)
         if step is None:
             return None
-        key, place = step[1] or step[2], step.end()
+        key, offset = step[1] or step[2], step.end()
         keys.append(_ESCAPE.sub(r"\1", key[1:-1] if re.fullmatch(_QUOTED, key, re.DOTALL) else key))
     return tuple(keys)

@@ -8,9 +8,9 @@ from typing import Final, Literal
 
 from msgspec import Struct
 
-from meshkit_chaos.slo.band import Band
 from meshkit_chaos.slo.probe import Probe
 from meshkit_chaos.slo.quantities import Duration, Ratio
+from meshkit_chaos.slo.threshold import Band
 
 IndicatorKind = Literal["state", "event"]
 Missing = Literal["unknown", "skip"]

@@ -15,7 +15,7 @@ PROBE_SERIES: Final = ("probe_success", "probe_duration_seconds", PROBE_VALUE)
 CONNECT_ONLY_HINT: Final = (
     "add `send` and `expect` to the `tcp` check so that the member has to respond, or use an `http` check"
 )
-_BYTE: Final = re.compile(rb"\\x([0-9a-fA-F]{2})")
+_BYTE_ESCAPE: Final = re.compile(rb"\\x([0-9a-fA-F]{2})")
 
 
 class HttpCheck(Struct, frozen=True, kw_only=True, tag_field="check", tag="http"):
@@ -52,7 +52,7 @@ class TcpCheck(Struct, frozen=True, kw_only=True, tag_field="check", tag="tcp"):
 
     def spoken(self, text: str) -> bytes:
         """Encode one of the check's strings as the bytes on the wire, resolving byte escapes if ``binary`` is set."""
-        return _BYTE.sub(lambda found: bytes.fromhex(found[1].decode()), text.encode()) if self.binary else text.encode()
+        return _BYTE_ESCAPE.sub(lambda found: bytes.fromhex(found[1].decode()), text.encode()) if self.binary else text.encode()
 
 
 class CommandCheck(Struct, frozen=True, kw_only=True, tag_field="check", tag="command"):

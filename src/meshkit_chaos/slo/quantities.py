@@ -6,24 +6,24 @@ import re
 from functools import lru_cache, total_ordering
 from typing import Final
 
-_UNITS: Final = {"ns": 1, "us": 10**3, "ms": 10**6, "s": 10**9, "m": 60 * 10**9, "h": 3600 * 10**9, "d": 86400 * 10**9}
-_PART: Final = re.compile(r"(\d+(?:\.\d+)?)(ns|us|ms|s|m|h|d)")
-_LONGEST_NS: Final = 366 * 86400 * 10**9
+_NS_PER_UNIT: Final = {"ns": 1, "us": 10**3, "ms": 10**6, "s": 10**9, "m": 60 * 10**9, "h": 3600 * 10**9, "d": 86400 * 10**9}
+_DURATION_PART: Final = re.compile(r"(\d+(?:\.\d+)?)(ns|us|ms|s|m|h|d)")
+_MAX_DURATION_NS: Final = 366 * 86400 * 10**9
 
 
 @lru_cache(maxsize=1024)
-def _nanoseconds(text: str) -> int:
+def _parse_nanoseconds(text: str) -> int:
     """Parse a duration such as ``1m30s`` into nanoseconds. Raises ValueError if it is invalid or over a year."""
     stripped = text.strip()
     ns, position = 0.0, 0
-    for part in _PART.finditer(stripped):
+    for part in _DURATION_PART.finditer(stripped):
         if part.start() != position:
             break
-        ns += float(part[1]) * _UNITS[part[2]]
+        ns += float(part[1]) * _NS_PER_UNIT[part[2]]
         position = part.end()
     if not stripped or position != len(stripped):
         raise ValueError(f"{text!r} is not a duration; expected a number with a unit, such as 200ms, 5s or 1m30s")
-    if ns > _LONGEST_NS:
+    if ns > _MAX_DURATION_NS:
         raise ValueError(f"{text!r} is longer than a year")
     return round(ns)
 
@@ -47,7 +47,7 @@ class Duration:
     @classmethod
     def parse(cls, text: str) -> Duration:
         """Parse a duration such as ``1m30s``. Raises ValueError with the value and the expected form."""
-        return cls(_nanoseconds(text))
+        return cls(_parse_nanoseconds(text))
 
     @classmethod
     def of_seconds(cls, seconds: float) -> Duration:
@@ -85,12 +85,12 @@ class Duration:
         sign, rest, out = ("-" if self.ns < 0 else ""), abs(self.ns), ""
         if rest % 10**9 == 0:
             for unit in ("d", "h", "m", "s"):
-                count, rest = divmod(rest, _UNITS[unit])
+                count, rest = divmod(rest, _NS_PER_UNIT[unit])
                 out += f"{count}{unit}" if count else ""
             return sign + out
         for unit in ("ms", "us", "ns"):
-            if rest % _UNITS[unit] == 0:
-                return f"{sign}{rest // _UNITS[unit]}{unit}"
+            if rest % _NS_PER_UNIT[unit] == 0:
+                return f"{sign}{rest // _NS_PER_UNIT[unit]}{unit}"
         raise AssertionError(self.ns)
 
 

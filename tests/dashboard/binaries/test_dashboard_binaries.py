@@ -5,15 +5,15 @@ from __future__ import annotations
 import pytest
 from gate_worlds import HOUR, NOW
 
-from meshkit_chaos.dashboard.binaries.page import binaries
-from meshkit_chaos.dashboard.binaries.size_drawing import readable_size
-from meshkit_chaos.history.model import Built
+from meshkit_chaos.dashboard.binaries.page import build_binary_sections
+from meshkit_chaos.dashboard.binaries.size_chart import format_byte_size
+from meshkit_chaos.history.data_model import DeployedExecutable
 
 
-def built(*several: int, name: str = "node") -> list[Built]:
+def built(*several: int, name: str = "node") -> list[DeployedExecutable]:
     """Newest last in the arguments, newest first in what comes back; equal sizes are equal digests."""
     ones = [
-        Built(
+        DeployedExecutable(
             invocation=f"I{number}",
             at=NOW - (len(several) - number) * 24 * HOUR,
             subject={"version": "1", "commit": f"c{number}"},
@@ -29,7 +29,7 @@ def built(*several: int, name: str = "node") -> list[Built]:
 
 def test_a_jump_names_its_build(golden) -> None:
     """The drawing and the sentence say by how much and in which build."""
-    [block] = binaries(built(1_000_000, 1_000_000, 1_080_000, 1_081_000), here="binaries.html")
+    [block] = build_binary_sections(built(1_000_000, 1_000_000, 1_080_000, 1_081_000), here="binaries.html")
     assert block.sentence == golden
     assert "+8.0 % c2" in block.drawing
     assert [row.jump for row in block.rows] == [False, True, False]
@@ -38,7 +38,7 @@ def test_a_jump_names_its_build(golden) -> None:
 
 def test_the_same_bytes_are_one_row(golden) -> None:
     """Nights that deployed one digest are one row, and every night stands in the drawing."""
-    [block] = binaries(built(500, 500, 500), here="binaries.html")
+    [block] = build_binary_sections(built(500, 500, 500), here="binaries.html")
     assert len(block.rows) == 1
     assert block.drawing.count("<a ") == 3
     assert block.sentence == golden
@@ -47,7 +47,7 @@ def test_the_same_bytes_are_one_row(golden) -> None:
 @pytest.mark.parametrize("several", [(1,), (0, 0), (0, 5), (7, 7), (10**12, 1)])
 def test_any_sizes_can_be_drawn(several: tuple[int, ...]) -> None:
     """One build, none of a size, and sizes that differ beyond measure."""
-    assert binaries(built(*several), here="binaries.html")[0].drawing.startswith("<svg")
+    assert build_binary_sections(built(*several), here="binaries.html")[0].drawing.startswith("<svg")
 
 
 @pytest.mark.parametrize(
@@ -55,4 +55,4 @@ def test_any_sizes_can_be_drawn(several: tuple[int, ...]) -> None:
 )
 def test_sizes_are_readable(size: int, text: str) -> None:
     """In the largest unit that fits."""
-    assert readable_size(size) == text
+    assert format_byte_size(size) == text

@@ -19,18 +19,18 @@ from postgres_server import server
 
 from meshkit_chaos.clock import ManualClock
 from meshkit_chaos.dashboard.cache.query_cache import CachedReader
-from meshkit_chaos.dashboard.monitoring.feeds import Feeds
-from meshkit_chaos.dashboard.server.api import ENDPOINTS, Api, answer
+from meshkit_chaos.dashboard.data_sources import DashboardSettings, DataSources
+from meshkit_chaos.dashboard.monitoring.status_feeds import StatusFeeds
+from meshkit_chaos.dashboard.server.api import ENDPOINTS, Api, call_endpoint
 from meshkit_chaos.dashboard.site import PAGES, Site
-from meshkit_chaos.dashboard.sources import DashboardSettings, Sources
-from meshkit_chaos.history import writing
-from meshkit_chaos.history.changed import changed_since, was_seen
+from meshkit_chaos.history import index_writes
+from meshkit_chaos.history.change_tracking import changed_since, is_visible_in_snapshot
+from meshkit_chaos.history.data_model import OverviewReader, PastInvocation, PastScenario, ResultCell, ResultQuery
 from meshkit_chaos.history.database import Database
-from meshkit_chaos.history.marking import Mark
-from meshkit_chaos.history.memory import MemoryHistory
-from meshkit_chaos.history.model import Ask, Cell, OverviewReader, PastInvocation, PastScenario
-from meshkit_chaos.history.overview import Overview
-from meshkit_chaos.history.places import open_place
+from meshkit_chaos.history.in_memory import MemoryHistory
+from meshkit_chaos.history.invalidation_marks import Mark
+from meshkit_chaos.history.locations import open_history_at
+from meshkit_chaos.history.overview_reader import DatabaseOverview
 from meshkit_chaos.judge.verdict import VerdictName
 from thoroughness import examples, thorough
 
@@ -42,11 +42,11 @@ requirements:
 regression: {false_alarms: 5%, baseline: {subject: {branch: main}, releases_by: version}, until_baseline: absolute-only}
 """
 ASKS = (
-    Ask(newest=1),
-    Ask(newest=1, invalidated=True),
-    Ask(newest=1, verdicts=("pass",)),
-    Ask(newest=2, verdicts=("pass", "fail"), environment_class="lab-1"),
-    Ask(newest=3, subject={"branch": "main"}, before=NOW - HOUR),
+    ResultQuery(newest=1),
+    ResultQuery(newest=1, invalidated=True),
+    ResultQuery(newest=1, verdicts=("pass",)),
+    ResultQuery(newest=2, verdicts=("pass", "fail"), environment_class="lab-1"),
+    ResultQuery(newest=3, subject={"branch": "main"}, before=NOW - HOUR),
 )
 
 
@@ -100,30 +100,30 @@ class World:
 
     def __init__(self, writer: Database, reading: Database) -> None:
         self.writer, self.reading, self._marks = writer, reading, 0
-        self.plain = Overview(reading)
+        self.plain = DatabaseOverview(reading)
         self.kept = CachedReader(self.plain, reading.state, partial(changed_since, reading))
 
     def do(self, act: Act) -> None:
         with self.writer.writing() as connection:
             if act.what == "ingest":
-                writing.put(connection, *taken_in(act), bundle="b")
+                index_writes.put_invocation(connection, *taken_in(act), bundle="b")
             elif act.what == "prune":
-                writing.prune(connection, f"I{act.which}", at=NOW)
+                index_writes.prune(connection, f"I{act.which}", at=NOW)
             elif act.what == "deliver":
                 connection.exec_driver_sql("INSERT INTO rates VALUES ('b', '', 1, 1) ON CONFLICT (bucket) DO NOTHING")
             else:
                 self._marks += 1
                 run, counts = f"R{act.which}{SCENARIOS[0]}0", act.what == "unmark"
                 mark = Mark(mark=f"M{self._marks:09}", run=run, at=NOW + self._marks, reason="r", by="b", counts=counts)
-                writing.put_mark(connection, mark)
+                index_writes.put_mark(connection, mark)
 
 
 @contextmanager
 def world(location: str, folder: Path) -> Iterator[World]:
     clock = ManualClock(wall_ns=NOW)
     with (
-        open_place(location, clock, artifacts=str(folder / "a")) as writer,
-        open_place(location, clock, artifacts=str(folder / "a")) as reading,
+        open_history_at(location, clock, artifacts=str(folder / "a")) as writer,
+        open_history_at(location, clock, artifacts=str(folder / "a")) as reading,
     ):
         yield World(writer.database, reading.database)
 
@@ -134,34 +134,34 @@ def answers(reader: OverviewReader) -> dict[str, Any]:
     return {
         "known": reader.known(),
         "newest": (reader.newest(3), reader.newest(2, before=NOW - 20 * HOUR)),
-        "instants": reader.instants(),
+        "instants": reader.invocation_times(),
         "cells": sorted(reader.cells(names), key=in_order),
-        "built": reader.built(names),
+        "built": reader.executables(names),
         "results": [reader.results(ask) for ask in ASKS],
-        "heads": [reader.heads(name) for name in names],
+        "heads": [reader.results_without_runs(name) for name in names],
         "invocation": [reader.invocation(name) for name in names],
     }
 
 
-def in_order(cell: Cell) -> tuple[str, str]:
+def in_order(cell: ResultCell) -> tuple[str, str]:
     return cell.invocation, cell.scenario
 
 
 def pages(reader: OverviewReader) -> dict[str, object]:
     """Every overview, and what other programs read."""
-    sources = Sources(
+    sources = DataSources(
         reader=reader,
         settings=DashboardSettings(project="mesh", policy=policy(POLICY), served=True),
         clock=ManualClock(wall_ns=NOW),
     )
-    site, feeds = Site(sources), Feeds(sources)
+    site, feeds = Site(sources), StatusFeeds(sources)
     api = Api(reader, feeds, sources.evidence)
     one = f"scenario/{SCENARIOS[0]}.html"
     return {
         **{path: site.page(path) for path in (*PAGES, one)},
         "metrics": feeds.metrics(),
-        "badges": dict(feeds.badges()),
-        "scenarios": answer(api, ENDPOINTS[0], {}),
+        "badges": dict(feeds.render_all_badges()),
+        "scenarios": call_endpoint(api, ENDPOINTS[0], {}),
     }
 
 
@@ -231,13 +231,13 @@ def test_heads_are_the_results_without_their_runs(location: str, tmp_path: Path)
         held.do(STORY[0])
         past, results = taken_in(STORY[0])
         expected = tuple(structs.replace(one, runs=()) for one in results)
-        assert held.plain.heads("I4") == MemoryHistory([past], results).heads("I4") == expected
-        assert held.plain.heads("I5") == MemoryHistory().heads("I5") == ()
+        assert held.plain.results_without_runs("I4") == MemoryHistory([past], results).results_without_runs("I4") == expected
+        assert held.plain.results_without_runs("I5") == MemoryHistory().results_without_runs("I5") == ()
 
 
 def test_what_changed_is_named_and_nothing_else(location: str, tmp_path: Path) -> None:
     """Each act names its invocation; what only touches other tables names none."""
-    with open_place(location, ManualClock(wall_ns=NOW), artifacts=str(tmp_path / "a")) as history:
+    with open_history_at(location, ManualClock(wall_ns=NOW), artifacts=str(tmp_path / "a")) as history:
         held = World(history.database, history.database)
         moment = changed_since(history.database, None).moment
         assert changed_since(history.database, None).invocations is None
@@ -248,7 +248,7 @@ def test_what_changed_is_named_and_nothing_else(location: str, tmp_path: Path) -
             assert told.invocations == (frozenset() if act.what == "deliver" or gone else {f"I{act.which}"}), act
             moment = told.moment
         assert changed_since(history.database, moment).invocations == frozenset()
-        history.database._look_away()  # as after an error: it may be another database now
+        history.database._close_watch_connection()  # as after an error: it may be another database now
         history.database.state()
         assert changed_since(history.database, moment).invocations is None
 
@@ -258,9 +258,9 @@ def test_what_changed_is_named_and_nothing_else(location: str, tmp_path: Path) -
 )
 def test_a_snapshot_saw_what_was_committed_before_it(xact: int, seen: bool) -> None:
     """All before its first, none from its end on, and in between those that were not under way."""
-    assert was_seen(xact, "10:15:10,12") is seen
-    assert was_seen(9, "10:10:")
-    assert not was_seen(10, "10:10:")
+    assert is_visible_in_snapshot(xact, "10:15:10,12") is seen
+    assert is_visible_in_snapshot(9, "10:10:")
+    assert not is_visible_in_snapshot(10, "10:10:")
 
 
 @pytest.mark.slow
@@ -270,7 +270,7 @@ def test_a_change_that_is_committed_after_a_younger_one_is_not_missed(tmp_path: 
         held.reading.state()  # begins to watch
         before = changed_since(held.reading, None).moment
         with held.writer.writing() as slow:
-            writing.put(slow, *taken_in(STORY[0]), bundle="b")
+            index_writes.put_invocation(slow, *taken_in(STORY[0]), bundle="b")
             held.do(STORY[1])
             between = changed_since(held.reading, before)
             assert between.invocations == {"I2"}

@@ -19,11 +19,11 @@ from test_dashboard_after_ingest import STORY, Act, World, answers, taken_in, wo
 
 from meshkit_chaos.clock import ManualClock
 from meshkit_chaos.errors import HistoryProblem
-from meshkit_chaos.history import migrations, writing
-from meshkit_chaos.history.changed import changed_since
+from meshkit_chaos.history import index_writes, migrations
+from meshkit_chaos.history.change_tracking import changed_since
 from meshkit_chaos.history.database import Database
-from meshkit_chaos.history.places import open_place
-from meshkit_chaos.history.tables import results
+from meshkit_chaos.history.index_tables import results
+from meshkit_chaos.history.locations import open_history_at
 
 
 @contextlib.contextmanager
@@ -138,20 +138,20 @@ def test_a_replica_tells_what_was_committed_beside_an_older_transaction(tmp_path
     with (
         server() as url,
         standby(url) as copy,
-        open_place(url, ManualClock(wall_ns=NOW), artifacts=str(tmp_path / "a")) as history,
+        open_history_at(url, ManualClock(wall_ns=NOW), artifacts=str(tmp_path / "a")) as history,
     ):
         caught_up(url, copy)
         with (
-            open_place(copy, ManualClock(wall_ns=NOW), artifacts=str(tmp_path / "a")) as replica,
+            open_history_at(copy, ManualClock(wall_ns=NOW), artifacts=str(tmp_path / "a")) as replica,
             world(url, tmp_path) as more,
         ):
             held = World(history.database, replica.database)
             with history.database.writing() as old:
-                writing.put(old, *taken_in(STORY[0]), bundle="b")
+                index_writes.put_invocation(old, *taken_in(STORY[0]), bundle="b")
                 with more.writer.writing() as younger:
-                    writing.put(younger, *taken_in(STORY[1]), bundle="b")
+                    index_writes.put_invocation(younger, *taken_in(STORY[1]), bundle="b")
                     with more.reading.writing() as youngest:
-                        writing.put(youngest, *taken_in(STORY[3]), bundle="b")
+                        index_writes.put_invocation(youngest, *taken_in(STORY[3]), bundle="b")
                     caught_up(url, copy)
                     assert answers(held.kept) == answers(held.plain)
                     assert [one.invocation for one in held.kept.newest(9)] == ["I7"]
@@ -198,11 +198,11 @@ def test_users_with_few_rights_note_changes_and_are_told_of_them(tmp_path: Path)
                 connection.exec_driver_sql(statement)
         taker, looker = (
             stack.enter_context(
-                open_place(url.replace("chaos@", f"{name}@"), ManualClock(wall_ns=NOW), artifacts=str(tmp_path))
+                open_history_at(url.replace("chaos@", f"{name}@"), ManualClock(wall_ns=NOW), artifacts=str(tmp_path))
             )
             for name in ("taker", "looker")
         )
-        looker.database.only_read()
+        looker.database.make_read_only()
         held = World(taker.database, looker.database)
         for act in STORY[:-1]:
             held.do(act)
@@ -225,5 +225,5 @@ def test_rows_that_a_subscription_brings_are_named_by_nobody(tmp_path: Path) -> 
             with held.writer.writing() as connection:
                 connection.exec_driver_sql("SET LOCAL session_replication_role = replica")
                 if act.what == "ingest":
-                    writing.put(connection, *taken_in(act), bundle="b")
+                    index_writes.put_invocation(connection, *taken_in(act), bundle="b")
             assert answers(held.kept) == answers(held.plain)

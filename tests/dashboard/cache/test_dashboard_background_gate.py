@@ -8,9 +8,9 @@ from concurrent.futures import ThreadPoolExecutor
 from gate_worlds import history, result
 
 from meshkit_chaos.clock import ManualClock
-from meshkit_chaos.dashboard.cache.background_gate import SCENARIOS_PER_QUERY, BackgroundGate, Traffic, YieldingReader
+from meshkit_chaos.dashboard.cache.background_gate import SCENARIOS_PER_QUERY, BackgroundGate, RenderTracker, YieldingReader
 from meshkit_chaos.gate.decision import Decision
-from meshkit_chaos.history.model import Ask
+from meshkit_chaos.history.data_model import ResultQuery
 
 PATIENT = 60.0
 NAMES = tuple(f"scenario-{number}" for number in range(2 * SCENARIOS_PER_QUERY + 1))
@@ -19,7 +19,7 @@ HISTORY = history(*(result("pass", scenario=name, hours=hours) for name in NAMES
 
 def test_work_waits_until_the_last_page_is_made() -> None:
     """As long as one page of several is being made, whoever gives way goes on waiting."""
-    traffic, went_on = Traffic(), threading.Event()
+    traffic, went_on = RenderTracker(), threading.Event()
     first, second = threading.Event(), threading.Event()
     both = threading.Barrier(3)
 
@@ -29,7 +29,7 @@ def test_work_waits_until_the_last_page_is_made() -> None:
             assert until.wait(PATIENT)
 
     def work() -> None:
-        while traffic.give_way(PATIENT) is False:
+        while traffic.wait_until_idle(PATIENT) is False:
             pass
         went_on.set()
 
@@ -46,34 +46,39 @@ def test_work_waits_until_the_last_page_is_made() -> None:
 
 def test_a_page_that_never_ends_does_not_stop_the_work() -> None:
     """After a moment it goes on beside the page."""
-    traffic = Traffic()
+    traffic = RenderTracker()
     with traffic.page():
-        assert not traffic.give_way(0.001)
-    assert traffic.give_way(0.001)
+        assert not traffic.wait_until_idle(0.001)
+    assert traffic.wait_until_idle(0.001)
 
 
 def test_nobody_gives_way_to_a_page_that_waits_for_the_work() -> None:
     """A page that waits for the decision does not keep it from being made, and is then a page again."""
-    traffic = Traffic()
-    beside = BackgroundGate(lambda: "", ManualClock(), patience_s=PATIENT, traffic=traffic)
+    traffic = RenderTracker()
+    beside = BackgroundGate(lambda: "", ManualClock(), wait_s=PATIENT, traffic=traffic)
 
     def decide() -> Decision | None:
-        assert traffic.give_way(PATIENT)
+        assert traffic.wait_until_idle(PATIENT)
         return None
 
     with traffic.page():
         assert beside.answer("", decide).current
-        assert traffic.making == 1
+        assert traffic.active_count == 1
     with traffic.aside():  # this thread makes none
-        assert traffic.making == 0
-    assert traffic.making == 0
+        assert traffic.active_count == 0
+    assert traffic.active_count == 0
 
 
 def test_a_question_in_parts_has_the_answer_of_the_whole_one() -> None:
     """Of many scenarios a few are asked for at once, and before each part it gives way."""
     gave_way: list[int] = []
     polite = YieldingReader(HISTORY, lambda: gave_way.append(1))
-    for ask in (Ask(scenarios=NAMES), Ask(scenarios=NAMES, newest=2), Ask(scenarios=NAMES[:2]), Ask(newest=1)):
+    for ask in (
+        ResultQuery(scenarios=NAMES),
+        ResultQuery(scenarios=NAMES, newest=2),
+        ResultQuery(scenarios=NAMES[:2]),
+        ResultQuery(newest=1),
+    ):
         key = {(one.scenario, one.at): one for one in HISTORY.results(ask)}
         found = polite.results(ask)
         assert {(one.scenario, one.at): one for one in found} == key
@@ -86,7 +91,7 @@ def test_a_question_in_parts_has_the_answer_of_the_whole_one() -> None:
 def test_after_a_decision_that_took_seconds_no_page_waits_for_the_next() -> None:
     """It could not be made in time, so waiting would only make the page later."""
     state, clock, may = ["one"], ManualClock(), threading.Event()
-    beside = BackgroundGate(lambda: state[0], clock, patience_s=0.05)
+    beside = BackgroundGate(lambda: state[0], clock, wait_s=0.05)
 
     def slow() -> Decision | None:
         clock.advance_to(clock.monotonic_ns() + 10 * 10**9)
@@ -100,6 +105,6 @@ def test_after_a_decision_that_took_seconds_no_page_waits_for_the_next() -> None
         assert may.wait(PATIENT)
         return None
 
-    beside._patience_s = PATIENT  # a page that waited would now be seen to
+    beside._wait_s = PATIENT  # a page that waited would now be seen to
     assert not beside.answer("", waits).current
     may.set()

@@ -14,14 +14,14 @@ from gate_worlds import decided, history, result
 from history_builder import START, TWO, evidence_of, opened, variant, written
 
 from meshkit_chaos.clock import ManualClock
-from meshkit_chaos.dashboard.cache.background_gate import RENEW_AFTER, BackgroundGate
-from meshkit_chaos.dashboard.cache.history_versions import HistoryVersions, anything_changed
-from meshkit_chaos.dashboard.cache.query_cache import AnswerCache, CachedReader
+from meshkit_chaos.dashboard.cache.background_gate import REFRESH_FACTOR, BackgroundGate
+from meshkit_chaos.dashboard.cache.history_versions import HistoryVersions, assume_all_changed
+from meshkit_chaos.dashboard.cache.query_cache import CachedReader, VersionedCache
 from meshkit_chaos.gate.decision import Decision
-from meshkit_chaos.history.changed import changed_since
-from meshkit_chaos.history.model import Ask, Cell
-from meshkit_chaos.history.overview import Overview
-from meshkit_chaos.history.places import open_place
+from meshkit_chaos.history.change_tracking import changed_since
+from meshkit_chaos.history.data_model import ResultCell, ResultQuery
+from meshkit_chaos.history.locations import open_history_at
+from meshkit_chaos.history.overview_reader import DatabaseOverview
 
 PATIENT = 60.0
 DECISION = decided(history(result("pass")))
@@ -31,35 +31,37 @@ def test_what_was_taken_in_or_marked_is_shown_at_once(location: str, tmp_path: P
     """After each change by another connection every question is answered anew, as a reader without memory answers it."""
     evidence, clock, artifacts = evidence_of(TWO), ManualClock(wall_ns=START), str(tmp_path / "artifacts")
     with (
-        open_place(location, clock, artifacts=artifacts) as writer,
-        open_place(location, clock, artifacts=artifacts) as reading,
+        open_history_at(location, clock, artifacts=artifacts) as writer,
+        open_history_at(location, clock, artifacts=artifacts) as reading,
     ):
-        plain = Overview(reading.database)
+        plain = DatabaseOverview(reading.database)
         kept = CachedReader(plain, reading.database.state, partial(changed_since, reading.database))
         for number in range(3):
             writer.add(written(variant(evidence, number * 90_000), tmp_path / f"out{number}"))
             same_answers(kept, plain)
             assert len(kept.newest(9)) == number + 1
-        run = plain.results(Ask())[0].runs[0].run
+        run = plain.results(ResultQuery())[0].runs[0].run
         writer.mark(run, counts=False, reason="its network was down", by="somebody")
         same_answers(kept, plain)
         assert sum(not one.counts for one in kept.cells([one.invocation for one in kept.newest(9)])) == 1
 
 
-def in_order(cell: Cell) -> tuple[str, str]:
+def in_order(cell: ResultCell) -> tuple[str, str]:
     return cell.invocation, cell.scenario
 
 
-def same_answers(kept: CachedReader, plain: Overview) -> None:
+def same_answers(kept: CachedReader, plain: DatabaseOverview) -> None:
     for _ in range(2):  # the second time from memory
         names = [one.invocation for one in plain.newest(9)]
         assert kept.newest(9) == plain.newest(9)
-        assert kept.instants() == plain.instants() == tuple(one.at for one in plain.invocations())
+        assert kept.invocation_times() == plain.invocation_times() == tuple(one.at for one in plain.invocations())
         assert kept.known() == plain.known()
         assert sorted(kept.cells(names), key=in_order) == sorted(plain.cells(names), key=in_order)
-        assert kept.built(names) == plain.built(names)
-        assert kept.results(Ask(newest=1)) == plain.results(Ask(newest=1))
-        assert kept.results(Ask(newest=1, verdicts=("pass",))) == plain.results(Ask(newest=1, verdicts=("pass",)))
+        assert kept.executables(names) == plain.executables(names)
+        assert kept.results(ResultQuery(newest=1)) == plain.results(ResultQuery(newest=1))
+        assert kept.results(ResultQuery(newest=1, verdicts=("pass",))) == plain.results(
+            ResultQuery(newest=1, verdicts=("pass",))
+        )
 
 
 def test_a_question_is_asked_once_while_nothing_changes(tmp_path: Path) -> None:
@@ -77,7 +79,7 @@ def test_a_change_is_seen_though_the_connection_that_looked_was_lost(tmp_path: P
     """A new connection of SQLite counts from the beginning, so its count alone could be a word that was said before."""
     with opened(tmp_path / "history") as held:
         before = held.database.state()
-        held.database._look_away()  # as after an error of the database
+        held.database._close_watch_connection()  # as after an error of the database
         with closing(sqlite3.connect(tmp_path / "history" / "index.sqlite")) as other, other:
             other.execute("INSERT INTO pruned (invocation, at) VALUES ('I', 1)")
         assert held.database.state() != before
@@ -87,7 +89,7 @@ def test_only_a_few_answers_are_kept_and_those_of_an_older_state_never() -> None
     """The one that nobody wanted for longest goes; another state empties all."""
     made: list[str] = []
     state = ["one"]
-    kept = AnswerCache(HistoryVersions(lambda: state[0], anything_changed), most=2)
+    kept = VersionedCache(HistoryVersions(lambda: state[0], assume_all_changed), capacity=2)
     for key in ("a", "b", "a", "c", "a", "b"):
         assert kept.answer(key, lambda key=key: made.append(key) or f"{key} of {state[0]}") == f"{key} of one"
     assert made == ["a", "b", "c", "b"]
@@ -97,7 +99,7 @@ def test_only_a_few_answers_are_kept_and_those_of_an_older_state_never() -> None
 
 def test_what_could_not_be_read_is_not_kept() -> None:
     """An error is told to whoever asked, and the next one asks again."""
-    kept = AnswerCache(HistoryVersions(lambda: "", anything_changed), most=2)
+    kept = VersionedCache(HistoryVersions(lambda: "", assume_all_changed), capacity=2)
 
     def fails() -> str:
         raise OSError("gone")
@@ -117,7 +119,7 @@ def test_a_page_does_not_wait_for_a_slow_decision_and_is_told_so() -> None:
         clock.advance_to(10**9)
         return DECISION
 
-    hasty = BackgroundGate(lambda: "", clock, patience_s=0.001)
+    hasty = BackgroundGate(lambda: "", clock, wait_s=0.001)
     assert hasty.answer("", slow).decision is None
     assert not hasty.answer("", slow).current
     may.set()
@@ -130,9 +132,9 @@ def test_a_page_does_not_wait_for_a_slow_decision_and_is_told_so() -> None:
 def test_a_decision_about_an_older_state_is_never_told_as_the_one_of_now() -> None:
     """After a change, or with other overrides, the page shows it as what was said before, until there is a new one."""
     state, blocked = ["one"], threading.Event()
-    beside = BackgroundGate(lambda: state[0], ManualClock(), patience_s=PATIENT)
+    beside = BackgroundGate(lambda: state[0], ManualClock(), wait_s=PATIENT)
     assert beside.answer("", lambda: DECISION).current
-    beside = BackgroundGate(lambda: state[0], ManualClock(), patience_s=0.2)
+    beside = BackgroundGate(lambda: state[0], ManualClock(), wait_s=0.2)
     assert beside.answer("", lambda: DECISION).current
     state[0] = "two"
 
@@ -143,7 +145,7 @@ def test_a_decision_about_an_older_state_is_never_told_as_the_one_of_now() -> No
     told = beside.answer("", waits)
     assert (told.decision, told.current) == (DECISION, False)
     blocked.set()
-    patient = BackgroundGate(lambda: state[0], ManualClock(), patience_s=PATIENT)
+    patient = BackgroundGate(lambda: state[0], ManualClock(), wait_s=PATIENT)
     assert patient.answer("mine", lambda: DECISION).decision is DECISION
     assert patient.answer("other", lambda: None).decision is None
 
@@ -157,18 +159,18 @@ def test_a_decision_is_made_again_when_it_has_grown_old() -> None:
         clock.advance_to(clock.monotonic_ns() + 10**9)
         return DECISION
 
-    beside = BackgroundGate(lambda: "", clock, patience_s=PATIENT)
+    beside = BackgroundGate(lambda: "", clock, wait_s=PATIENT)
     for _ in range(3):
         beside.answer("", decide)
     assert len(made) == 1
-    clock.advance_to(clock.monotonic_ns() + RENEW_AFTER * 10**9)
+    clock.advance_to(clock.monotonic_ns() + REFRESH_FACTOR * 10**9)
     beside.answer("", decide)
     assert len(made) == 2
 
 
 def test_what_broke_while_deciding_is_told_and_tried_again() -> None:
     """An unreadable history is no decision, and no page hides it."""
-    beside = BackgroundGate(lambda: "", ManualClock(), patience_s=PATIENT)
+    beside = BackgroundGate(lambda: "", ManualClock(), wait_s=PATIENT)
 
     def breaks() -> Decision:
         raise OSError("gone")
@@ -181,7 +183,7 @@ def test_what_broke_while_deciding_is_told_and_tried_again() -> None:
 def test_a_decision_that_nobody_asked_for_all_night_does_not_speak_for_now() -> None:
     """Until there is a new one it is only what was said before: meanwhile its evidence may have grown too old."""
     clock, blocked = ManualClock(), threading.Event()
-    beside = BackgroundGate(lambda: "", clock, patience_s=0.05)
+    beside = BackgroundGate(lambda: "", clock, wait_s=0.05)
     while not beside.answer("", lambda: DECISION).current:
         pass
     clock.advance_to(10 * 3600 * 10**9)
@@ -198,7 +200,7 @@ def test_a_decision_that_nobody_asked_for_all_night_does_not_speak_for_now() -> 
 def test_what_broke_when_nobody_waited_any_more_is_told_to_the_next_one() -> None:
     """Else a page would say for ever that the gate is deciding."""
     clock, may = ManualClock(), threading.Event()
-    beside = BackgroundGate(lambda: "", clock, patience_s=0.01)
+    beside = BackgroundGate(lambda: "", clock, wait_s=0.01)
 
     def breaks() -> Decision:
         assert may.wait(PATIENT)

@@ -5,10 +5,10 @@ from __future__ import annotations
 from gate_worlds import one_run, result
 from msgspec import structs
 
-from meshkit_chaos.dashboard.changes.blame import blame
-from meshkit_chaos.dashboard.changes.lasting_changes import lasting_changes, runs_in_order, suspected_builds
-from meshkit_chaos.history.besides import besides
-from meshkit_chaos.history.model import PastScenario
+from meshkit_chaos.dashboard.changes.lasting_changes import describe_suspects, find_lasting_changes, runs_oldest_first
+from meshkit_chaos.dashboard.changes.suspect_builds import explain_failure
+from meshkit_chaos.history.confounding_changes import describe_other_changes
+from meshkit_chaos.history.data_model import PastScenario
 
 SETTING = "the scenario, its environment or a variable"
 
@@ -20,29 +20,29 @@ def ran(plan: str, *, tool: str = "1.0", environment_class: str = "lab-1") -> Pa
 
 def test_a_setting_is_told_where_the_plan_is_another() -> None:
     """Equal plans, and results without any, leave only the build."""
-    assert besides(ran("a"), ran("b")) == (SETTING,)
-    assert besides(ran("a"), ran("a")) == ()
-    assert besides(ran(""), ran("b")) == ()
-    assert besides(result("pass", runs=()), ran("b")) == ()
+    assert describe_other_changes(ran("a"), ran("b")) == (SETTING,)
+    assert describe_other_changes(ran("a"), ran("a")) == ()
+    assert describe_other_changes(ran(""), ran("b")) == ()
+    assert describe_other_changes(result("pass", runs=()), ran("b")) == ()
 
 
 def test_other_moments_of_the_strike_are_named(golden) -> None:
     """What fails since strikes are spread may always have failed there."""
     before, after = ran("a"), ran("a")
     spread = structs.replace(after, runs=tuple(structs.replace(run, moment=1, spread=10) for run in after.runs))
-    assert besides(before, spread) == golden
-    assert besides(spread, spread) == ()
+    assert describe_other_changes(before, spread) == golden
+    assert describe_other_changes(spread, spread) == ()
 
 
 def test_a_plan_that_differs_every_night_explains_nothing() -> None:
     """Some documents name the build that they deploy."""
-    assert besides(ran("b"), ran("c"), earlier=ran("a")) == ()
-    assert besides(ran("b"), ran("c"), earlier=ran("b")) == (SETTING,)
+    assert describe_other_changes(ran("b"), ran("c"), earlier=ran("a")) == ()
+    assert describe_other_changes(ran("b"), ran("c"), earlier=ran("b")) == (SETTING,)
 
 
 def test_another_environment_and_another_tool_are_named(golden) -> None:
     """With what they were and are."""
-    found = besides(ran("a"), ran("a", tool="1.1", environment_class="lab-2"))
+    found = describe_other_changes(ran("a"), ran("a", tool="1.1", environment_class="lab-2"))
     assert found == golden
 
 
@@ -54,8 +54,8 @@ def test_a_step_that_came_with_a_setting_blames_no_build(golden) -> None:
         time = (2_200_000_000, 2_400_000_000) if late else (1_000_000_000, 1_200_000_000)
         run = structs.replace(one_run("pass", prefix=f"R{night}", time=time), plan_digest="b" if late else "a")
         results.append(result("pass", hours=24 * (40 - night), commit=f"c{night:03}", runs=(run,)))
-    (found,) = lasting_changes(runs_in_order(results[::-1]), compare="https://forge/{last}...{first}").shifts
-    assert suspected_builds(found) == golden
+    (found,) = find_lasting_changes(runs_oldest_first(results[::-1]), compare="https://forge/{last}...{first}").shifts
+    assert describe_suspects(found) == golden
     assert found.compare == ""
 
 
@@ -63,9 +63,9 @@ def test_the_first_failure_after_a_setting_changed_blames_no_build(golden) -> No
     """One night is too few to show a change, and enough to know what else is another. Without a setting nothing is said."""
     old = [structs.replace(ran("a"), at=at, invocation=f"I{at}") for at in (2, 1)]
     failed = structs.replace(result("fail", runs=(structs.replace(one_run("fail"), plan_digest="b", tool="1.0"),)), at=3)
-    found = blame([failed, *old], branch="main", compare="https://forge/{last}...{first}")
+    found = explain_failure([failed, *old], branch="main", compare="https://forge/{last}...{first}")
     assert found is not None
     assert found.compare == ""
     assert found.suspicion == golden
     same = structs.replace(result("fail", runs=(structs.replace(one_run("fail"), plan_digest="a", tool="1.0"),)), at=3)
-    assert blame([same, *old], branch="main") is None
+    assert explain_failure([same, *old], branch="main") is None

@@ -12,15 +12,15 @@ from hypothesis import example, given, settings
 from hypothesis import strategies as some
 
 from meshkit_chaos.dashboard.changes.change_points import (
-    LEAST_SIDE,
-    chance_of_sum,
-    changes_of_failures,
-    changes_of_times,
-    sure_scores,
+    MIN_SEGMENT_RUNS,
+    find_failure_rate_changes,
+    find_time_changes,
+    gehan_scores,
+    score_sum_p_value,
 )
-from meshkit_chaos.dashboard.changes.exact_chance import chance_anywhere
+from meshkit_chaos.dashboard.changes.exact_p_value import exact_series_p_value
 from meshkit_chaos.demo_history.story import CREEP, STEP, nights, world
-from meshkit_chaos.gate.exact_tests import Span, fisher, surely_longer
+from meshkit_chaos.gate.exact_statistics import TimeInterval, fisher_p_value, is_certainly_longer
 from thoroughness import examples
 
 MS = 10**6
@@ -28,7 +28,7 @@ NIGHTS = 60
 
 spans = some.lists(
     some.builds(
-        lambda lo, wide: Span(lo, None if wide is None else lo + wide),
+        lambda lo, wide: TimeInterval(lo, None if wide is None else lo + wide),
         some.integers(0, 40),
         some.one_of(some.none(), some.integers(0, 15)),
     ),
@@ -36,10 +36,10 @@ spans = some.lists(
 )
 
 
-def seen(times: Sequence[float], every: int = 250 * MS) -> list[Span]:
+def seen(times: Sequence[float], every: int = 250 * MS) -> list[TimeInterval]:
     """Times in seconds as a run sees them: between two rounds."""
     rounds = [int(one * 1e9) // every for one in times]
-    return [Span(one * every, (one + 1) * every) for one in rounds]
+    return [TimeInterval(one * every, (one + 1) * every) for one in rounds]
 
 
 def usual(chance: random.Random, count: int, scale: float = 1.0) -> list[float]:
@@ -48,10 +48,10 @@ def usual(chance: random.Random, count: int, scale: float = 1.0) -> list[float]:
 
 @settings(deadline=None)
 @given(spans)
-def test_scores_count_what_is_surely_ordered(times: list[Span]) -> None:
+def test_scores_count_what_is_surely_ordered(times: list[TimeInterval]) -> None:
     """A score is the number of times that this one surely exceeds, less those that surely exceed it, as the gate compares."""
-    expected = [sum(surely_longer(one, other) - surely_longer(other, one) for other in times) for one in times]
-    assert sure_scores(times) == expected
+    expected = [sum(is_certainly_longer(one, other) - is_certainly_longer(other, one) for other in times) for one in times]
+    assert gehan_scores(times) == expected
 
 
 @settings(max_examples=examples(60), deadline=None)
@@ -63,17 +63,17 @@ def test_the_chance_is_never_below_the_exact_one(scores: list[int], data: some.D
     distance = sum(late) - sum(scores) * len(late) / len(scores)
     sums = [sum(drawn) for drawn in combinations(scores, len(late))]
     hits = sum(one >= sum(late) if distance > 0 else one <= sum(late) for one in sums)
-    assert chance_of_sum([float(one) for one in scores], place, distance) >= hits / len(sums) * (1 - 1e-9)
+    assert score_sum_p_value([float(one) for one in scores], place, distance) >= hits / len(sums) * (1 - 1e-9)
 
 
 @settings(max_examples=examples(50), deadline=None)
 @given(spans.filter(lambda times: len(times) >= 2), some.data())
-def test_the_order_within_a_side_says_nothing(times: list[Span], data: some.DataObject) -> None:
+def test_the_order_within_a_side_says_nothing(times: list[TimeInterval], data: some.DataObject) -> None:
     """Reordering the runs before a place, or those after it, leaves the chance of their difference as it was."""
     place = data.draw(some.integers(1, len(times) - 1))
     mixed = [*data.draw(some.permutations(times[:place])), *data.draw(some.permutations(times[place:]))]
-    one, other = (sure_scores(each) for each in (times, mixed))
-    told = [chance_of_sum(scores, place, sum(scores[place:])) for scores in (one, other)]
+    one, other = (gehan_scores(each) for each in (times, mixed))
+    told = [score_sum_p_value(scores, place, sum(scores[place:])) for scores in (one, other)]
     assert told[0] == pytest.approx(told[1], rel=1e-6)
 
 
@@ -85,30 +85,30 @@ def test_what_is_planted_in_the_demo_is_found(scenario: str, after: int | None) 
     """The step and the creep of the demo's history are found, not before they begin; a scenario without one shows none."""
     ran = nights()
     times = seen([world(night, scenario, 1).election.ns / 1e9 for night in ran])
-    found = changes_of_times(times, level=0.005)
+    found = find_time_changes(times, level=0.005)
     assert bool(found) == (after is not None)
     assert all(one.up and after is not None and ran[one.at].number >= after for one in found)
 
 
 def test_a_side_that_is_wholly_above_has_the_exact_chance() -> None:
     """Eight runs that are all slower than forty others: one order in 48 over 8."""
-    scores = sure_scores([Span(1, 2)] * 40 + [Span(5, 6)] * 8)
-    assert chance_of_sum(scores, 40, 8 * 40.0) == pytest.approx(1 / comb(48, 8), rel=0.2)
+    scores = gehan_scores([TimeInterval(1, 2)] * 40 + [TimeInterval(5, 6)] * 8)
+    assert score_sum_p_value(scores, 40, 8 * 40.0) == pytest.approx(1 / comb(48, 8), rel=0.2)
 
 
 @settings(deadline=None)
 @given(spans, some.integers(0, 10**12), some.integers(1, 1000))
-def test_another_zero_or_another_unit_changes_nothing(times: list[Span], more: int, unit: int) -> None:
+def test_another_zero_or_another_unit_changes_nothing(times: list[TimeInterval], more: int, unit: int) -> None:
     """Only the order of the times is looked at."""
-    moved = [Span(one.lo * unit + more, None if one.hi is None else one.hi * unit + more) for one in times]
-    assert changes_of_times(moved, level=0.5) == changes_of_times(times, level=0.5)
+    moved = [TimeInterval(one.lo * unit + more, None if one.hi is None else one.hi * unit + more) for one in times]
+    assert find_time_changes(moved, level=0.5) == find_time_changes(times, level=0.5)
 
 
 @settings(deadline=None)
 @given(spans)
-def test_told_backwards_every_change_is_the_other_way_round(times: list[Span]) -> None:
+def test_told_backwards_every_change_is_the_other_way_round(times: list[TimeInterval]) -> None:
     """A first split of a reversed series is as sure, and goes in the other direction."""
-    forth, back = (changes_of_times(one, level=0.05) for one in (times, times[::-1]))
+    forth, back = (find_time_changes(one, level=0.05) for one in (times, times[::-1]))
     assert bool(forth) == bool(back)
     if len(forth) == len(back) == 1 and forth[0].at == len(times) - back[0].at:
         assert forth[0].up != back[0].up
@@ -117,11 +117,11 @@ def test_told_backwards_every_change_is_the_other_way_round(times: list[Span]) -
 
 @settings(max_examples=examples(50), deadline=None)
 @given(some.integers(8, 40), some.integers(8, 40), spans.filter(bool))
-@example(8, 21, [Span(0, 0), Span(0, None), Span(0, None)])
-def test_a_step_beyond_all_earlier_runs_is_found_where_it_is(before: int, after: int, slow: list[Span]) -> None:
+@example(8, 21, [TimeInterval(0, 0), TimeInterval(0, None), TimeInterval(0, None)])
+def test_a_step_beyond_all_earlier_runs_is_found_where_it_is(before: int, after: int, slow: list[TimeInterval]) -> None:
     """However the later times differ among themselves: if all are surely longer, the first of them is a suspect."""
-    late = [Span(one.lo + 1000, None if one.hi is None else one.hi + 1000) for one in (slow * after)[:after]]
-    found = changes_of_times([Span(10, 20)] * before + late, level=0.05)
+    late = [TimeInterval(one.lo + 1000, None if one.hi is None else one.hi + 1000) for one in (slow * after)[:after]]
+    found = find_time_changes([TimeInterval(10, 20)] * before + late, level=0.05)
     assert any(one.earliest <= before <= one.latest and one.up for one in found)
     assert all(one.start < one.earliest <= one.at <= one.latest < one.end for one in found)
 
@@ -130,34 +130,34 @@ def test_a_step_beyond_all_earlier_runs_is_found_where_it_is(before: int, after:
 @given(some.lists(some.integers(0, 1000), max_size=40))
 def test_times_that_may_all_be_equal_never_changed(starts: list[int]) -> None:
     """Intervals that all overlap say nothing of an order, however they are placed."""
-    assert changes_of_times([Span(one, 1000) for one in starts], level=0.9) == ()
+    assert find_time_changes([TimeInterval(one, 1000) for one in starts], level=0.9) == ()
 
 
-@pytest.mark.parametrize("count", [0, 1, 2, 2 * LEAST_SIDE - 1])
+@pytest.mark.parametrize("count", [0, 1, 2, 2 * MIN_SEGMENT_RUNS - 1])
 def test_too_few_runs_show_no_change(count: int) -> None:
     """With nothing, one or a handful of runs there is no change to be told."""
-    assert changes_of_times([Span(one * 100, one * 100 + 1) for one in range(count)], level=0.05) == ()
-    assert changes_of_failures([one % 2 == 0 for one in range(count)], level=0.05) == ()
+    assert find_time_changes([TimeInterval(one * 100, one * 100 + 1) for one in range(count)], level=0.05) == ()
+    assert find_failure_rate_changes([one % 2 == 0 for one in range(count)], level=0.05) == ()
 
 
 def test_a_change_lies_only_between_builds() -> None:
     """Where runs of one invocation differ, the change is told before or after it, never within."""
-    times = [Span(1, 2)] * 21 + [Span(5, 6)] * 21
+    times = [TimeInterval(1, 2)] * 21 + [TimeInterval(5, 6)] * 21
     places = [one for one in range(42) if one % 4 == 0]
-    assert [one.at for one in changes_of_times(times, places=places, level=0.05)] == [20]
+    assert [one.at for one in find_time_changes(times, positions=places, level=0.05)] == [20]
 
 
 def test_up_and_down_again_are_two_changes() -> None:
     """A bad month that is over has a beginning and an end."""
-    found = changes_of_times([Span(1, 2)] * 30 + [Span(5, 6)] * 30 + [Span(2, 3)] * 20, level=0.005)
+    found = find_time_changes([TimeInterval(1, 2)] * 30 + [TimeInterval(5, 6)] * 30 + [TimeInterval(2, 3)] * 20, level=0.005)
     assert [(one.at, one.up) for one in found] == [(30, True), (60, False)]
 
 
 def test_a_spell_that_came_and_went_has_two_edges() -> None:
     """A bad fortnight in the middle leaves both halves alike; it is found all the same."""
-    found = changes_of_times([Span(1, 2)] * 30 + [Span(5, 6)] * 14 + [Span(1, 2)] * 30, level=0.005)
+    found = find_time_changes([TimeInterval(1, 2)] * 30 + [TimeInterval(5, 6)] * 14 + [TimeInterval(1, 2)] * 30, level=0.005)
     assert [(one.at, one.up) for one in found] == [(30, True), (44, False)]
-    failed = changes_of_failures([False] * 30 + [True, True, False, True] * 3 + [False] * 30, level=0.005)
+    failed = find_failure_rate_changes([False] * 30 + [True, True, False, True] * 3 + [False] * 30, level=0.005)
     assert [one.up for one in failed] == [True, False]
 
 
@@ -165,11 +165,11 @@ def shows(seed: int, kind: str, level: float) -> bool:
     """Whether a series that never changed shows a change."""
     chance = random.Random(seed)
     if kind == "failures":
-        return bool(changes_of_failures([chance.random() < 0.2 for _ in range(NIGHTS)], level=level))
+        return bool(find_failure_rate_changes([chance.random() < 0.2 for _ in range(NIGHTS)], level=level))
     times = seen(usual(chance, NIGHTS), every=(10 if kind == "fine" else 500) * MS)
     if kind == "open":
-        times = [Span(one.lo, None) if chance.random() < 0.2 else one for one in times]
-    return bool(changes_of_times(times, level=level))
+        times = [TimeInterval(one.lo, None) if chance.random() < 0.2 else one for one in times]
+    return bool(find_time_changes(times, level=level))
 
 
 @pytest.mark.parametrize("kind", ["fine", "coarse", "open", "failures"])
@@ -192,7 +192,7 @@ def test_a_doubling_is_found_within_eight_nights(before: int, after: int, least:
     for seed in range(60):
         chance = random.Random(seed)
         times = seen([*usual(chance, before), *usual(chance, after, 2.0)])
-        found += any(one.up and abs(one.at - before) <= 2 for one in changes_of_times(times, level=0.005))
+        found += any(one.up and abs(one.at - before) <= 2 for one in find_time_changes(times, level=0.005))
     assert found >= least * 60
 
 
@@ -201,7 +201,7 @@ def test_the_range_holds_the_true_place() -> None:
     told = held = 0
     for seed in range(80):
         chance = random.Random(seed)
-        found = changes_of_times(seen([*usual(chance, 40), *usual(chance, 30, 1.5)]), level=0.005)
+        found = find_time_changes(seen([*usual(chance, 40), *usual(chance, 30, 1.5)]), level=0.005)
         if len(found) == 1:
             told += 1
             held += found[0].earliest <= 40 <= found[0].latest
@@ -213,7 +213,7 @@ def test_a_creep_becomes_steps_upward() -> None:
     """A series that grows by 3 % a night shows steps, and all of them go up."""
     chance = random.Random(7)
     times = [*usual(chance, 50), *(one * 1.03**night for night, one in enumerate(usual(chance, 40)))]
-    found = changes_of_times(seen(times), level=0.005)
+    found = find_time_changes(seen(times), level=0.005)
     assert len(found) >= 2
     assert all(one.up for one in found)
 
@@ -226,14 +226,14 @@ def test_runs_that_hang_together_show_more_changes_than_stated() -> None:
         chance = random.Random(seed)
         fortnights = [chance.gammavariate(40, 1 / 40) for _ in range(5)]
         times = [one * fortnights[night // 14] for night, one in enumerate(usual(chance, NIGHTS))]
-        wrong += bool(changes_of_times(seen(times, every=10 * MS), level=0.01))
+        wrong += bool(find_time_changes(seen(times, every=10 * MS), level=0.01))
     assert wrong >= 3
 
 
 def test_thousands_of_runs_are_looked_at() -> None:
     """Five thousand runs with one step show that step."""
     chance = random.Random(1)
-    found = changes_of_times(seen([*usual(chance, 3000), *usual(chance, 2000, 1.6)], every=10 * MS), level=0.005)
+    found = find_time_changes(seen([*usual(chance, 3000), *usual(chance, 2000, 1.6)], every=10 * MS), level=0.005)
     assert any(abs(one.at - 3000) <= 20 and one.up for one in found)
 
 
@@ -245,11 +245,11 @@ def test_the_chance_of_such_a_place_anywhere_is_exact(runs: int, data: some.Data
 
     def least(order: Sequence[int]) -> float:
         return min(
-            fisher(old_failures=sum(one), old_runs=len(one), new_failures=sum(other), new_runs=len(other))
-            for place in range(LEAST_SIDE, runs - LEAST_SIDE + 1)
+            fisher_p_value(old_failures=sum(one), old_runs=len(one), new_failures=sum(other), new_runs=len(other))
+            for place in range(MIN_SEGMENT_RUNS, runs - MIN_SEGMENT_RUNS + 1)
             for one, other in ((order[:place], order[place:]), (order[place:], order[:place]))
         )
 
     orders = [[int(place in failed) for place in range(runs)] for failed in combinations(range(runs), failures)]
     reached = sum(least(order) <= p for order in orders)
-    assert chance_anywhere(runs, failures, p, side=LEAST_SIDE) == pytest.approx(reached / len(orders))
+    assert exact_series_p_value(runs, failures, p, min_side=MIN_SEGMENT_RUNS) == pytest.approx(reached / len(orders))

@@ -13,16 +13,16 @@ from history_builder import TWO, evidence_of, opened, variant, written
 from msgspec import structs
 
 from meshkit_chaos.clock import ManualClock
-from meshkit_chaos.dashboard.compare.releases import ReleaseResults, best_of, releases_compared
+from meshkit_chaos.dashboard.compare.release_comparison import ReleaseResults, compare_releases, find_best_release
+from meshkit_chaos.dashboard.data_sources import DashboardSettings, DataSources
 from meshkit_chaos.dashboard.shared import paths
 from meshkit_chaos.dashboard.shared.releases import Release
 from meshkit_chaos.dashboard.site import Site
-from meshkit_chaos.dashboard.sources import DashboardSettings, Sources
-from meshkit_chaos.history.cells import cell_of
-from meshkit_chaos.history.memory import MemoryHistory
-from meshkit_chaos.history.model import Ask, PastScenario
-from meshkit_chaos.history.overview import Overview
-from meshkit_chaos.history.unpacked import results_of
+from meshkit_chaos.history.bundle_extraction import open_stored_results
+from meshkit_chaos.history.data_model import PastScenario, ResultQuery
+from meshkit_chaos.history.in_memory import MemoryHistory
+from meshkit_chaos.history.overview_reader import DatabaseOverview
+from meshkit_chaos.history.result_cells import summarise_as_cell
 from meshkit_chaos.judge.verdict import VerdictName
 
 
@@ -37,14 +37,16 @@ def night(
 
 def text_of(held: MemoryHistory, parameters: Mapping[str, str] | None = None, *, served: bool = True) -> str:
     settings = DashboardSettings(project="mesh", served=served)
-    page = Site(Sources(reader=held, settings=settings, clock=ManualClock(wall_ns=NOW))).page(paths.COMPARE, parameters or {})
+    page = Site(DataSources(reader=held, settings=settings, clock=ManualClock(wall_ns=NOW))).page(
+        paths.COMPARE, parameters or {}
+    )
     assert page is not None
     return re.sub(r"\s+", " ", re.sub(r"<[^>]*>", " ", page.partition("<main")[2].partition("<footer")[0]))
 
 
 def of(name: str, *results: PastScenario) -> ReleaseResults:
     release = Release(name=name, at=0, invocations=tuple(history(*results).invocations()))
-    return ReleaseResults(release=release, cells=tuple(cell_of(one) for one in results))
+    return ReleaseResults(release=release, cells=tuple(summarise_as_cell(one) for one in results))
 
 
 SLOWER = [*(night(number, "1.0", 1 + number % 3 / 10) for number in range(20)),
@@ -61,10 +63,10 @@ def test_releases_that_struck_at_other_moments_are_not_compared(golden) -> None:
         ]
 
     old, new = SLOWER[:20], SLOWER[20:]
-    (row,) = releases_compared("t", of("1.0", *old), of("1.1", *spread(new)), here="x").rows
+    (row,) = compare_releases("t", of("1.0", *old), of("1.1", *spread(new)), here="x").rows
     assert not row.changed
     assert row.difference == golden
-    (row,) = releases_compared("t", of("1.0", *spread(old)), of("1.1", *spread(new)), here="x").rows
+    (row,) = compare_releases("t", of("1.0", *spread(old)), of("1.1", *spread(new)), here="x").rows
     assert row.changed
 
 
@@ -157,12 +159,12 @@ def test_two_runs_stand_beside_each_other_with_their_drawings(tmp_path: Path) ->
     with opened(tmp_path / "history") as held:
         for number in range(2):
             held.add(written(variant(evidence_of(TWO), number * 90_000), tmp_path / f"out{number}"))
-        runs = [run.run for one in held.results(Ask()) for run in one.runs][:2]
-        made_of = Sources(
-            reader=Overview(held.database),
+        runs = [run.run for one in held.results(ResultQuery()) for run in one.runs][:2]
+        made_of = DataSources(
+            reader=DatabaseOverview(held.database),
             settings=DashboardSettings(project="mesh", served=True),
             clock=ManualClock(wall_ns=NOW),
-            evidence=lambda invocation: results_of(held.database, held.store, invocation),
+            evidence=lambda invocation: open_stored_results(held.database, held.store, invocation),
         )
         page = Site(made_of).page(paths.COMPARE, {"before": f"run:{runs[1]}", "after": f"run:{runs[0]}"}) or ""
         assert page.count("Times are in seconds from") == 2
@@ -190,7 +192,7 @@ def test_equal_releases_seldom_differ() -> None:
                 for number in range(12)
             ]
 
-        wrong += "0 of" not in releases_compared("t", of("a", *some(0)), of("b", *some(20)), here="x").sentence
+        wrong += "0 of" not in compare_releases("t", of("a", *some(0)), of("b", *some(20)), here="x").sentence
     assert wrong <= 3
 
 
@@ -198,13 +200,13 @@ def test_the_luckiest_of_several_is_not_a_release_that_the_newest_is_worse_than(
     """Of so many alike, one that never failed is no wonder: what is sure of one pair is not sure of the best of many."""
     lucky = of("a", *(night(number, "a", 1) for number in range(12)))
     newest = of("b", *(night(20 + number, "b", 1, "fail" if number < 8 else "pass") for number in range(12)))
-    assert "1 of 1" in releases_compared("t", lucky, newest, here="x").sentence
-    assert "0 of 1" in releases_compared("t", lucky, newest, here="x", chosen_of=4).sentence
+    assert "1 of 1" in compare_releases("t", lucky, newest, here="x").sentence
+    assert "0 of 1" in compare_releases("t", lucky, newest, here="x", pool_size=4).sentence
 
 
 def test_a_scenario_of_one_release_only_is_told() -> None:
     """It is no equal, and no pass of the other side."""
-    made = releases_compared("t", of("a", night(1, "a", 1)), of("b", night(2, "b", 1, scenario="new")), here="x")
+    made = compare_releases("t", of("a", night(1, "a", 1)), of("b", night(2, "b", 1, scenario="new")), here="x")
     assert [(row.scenario, row.before is None, row.after is None) for row in made.rows] == [
         ("leader-killed", False, True),
         ("new", True, False),
@@ -215,8 +217,8 @@ def test_a_scenario_of_one_release_only_is_told() -> None:
 def test_a_release_without_evidence_is_not_the_best() -> None:
     """Nothing failed where nothing was tried, and that is no merit."""
     empty, bad = of("empty"), of("bad", night(1, "bad", 7, "fail"))
-    assert best_of([empty, bad]) is bad
-    assert best_of([empty]) is None
+    assert find_best_release([empty, bad]) is bad
+    assert find_best_release([empty]) is None
 
 
 def test_the_form_offers_what_is_shown() -> None:
@@ -225,6 +227,6 @@ def test_the_form_offers_what_is_shown() -> None:
     nights = [result("pass", hours=2 + 24 * n, subject={**own, "commit": f"c{n}"}, invocation=f"M{n}") for n in range(2)]
     between = result("pass", hours=3, subject={**own, "branch": "release", "commit": "r"}, invocation="B")
     settings = DashboardSettings(project="mesh", served=True)
-    made = Sources(reader=history(*nights, between), settings=settings, clock=ManualClock(wall_ns=NOW))
+    made = DataSources(reader=history(*nights, between), settings=settings, clock=ManualClock(wall_ns=NOW))
     page = Site(made).page(paths.COMPARE) or ""
     assert re.findall(r'<option value="([^"]*)" selected', page) == ["M1", "M0"]

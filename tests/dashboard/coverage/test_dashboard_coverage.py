@@ -7,11 +7,11 @@ from gate_worlds import NOW, history, one_run, policy, result
 from msgspec import structs
 
 from meshkit_chaos.clock import ManualClock
-from meshkit_chaos.dashboard.coverage.page import Coverage, coverage
+from meshkit_chaos.dashboard.coverage.page import CoverageMatrix, build_coverage_matrix
+from meshkit_chaos.dashboard.data_sources import DashboardSettings, DataSources
 from meshkit_chaos.dashboard.shared import paths
 from meshkit_chaos.dashboard.site import Site
-from meshkit_chaos.dashboard.sources import DashboardSettings, Sources
-from meshkit_chaos.history.model import PastScenario
+from meshkit_chaos.history.data_model import PastScenario
 from meshkit_chaos.judge.verdict import VerdictName
 from meshkit_chaos.slo import Duration
 
@@ -25,8 +25,8 @@ def proved(
     return result(verdict, hours=24 * days, modules=(module,), runs=(run,), scenario=f"{module}-{fault}")
 
 
-def made(*results: PastScenario, within: dict[str, Duration] | None = None) -> Coverage:
-    return coverage(results, results, KINDS, now=NOW, here="coverage.html", within=within)
+def made(*results: PastScenario, within: dict[str, Duration] | None = None) -> CoverageMatrix:
+    return build_coverage_matrix(results, results, KINDS, now=NOW, here="coverage.html", max_ages=within)
 
 
 @pytest.mark.parametrize(("days", "age"), [(1, "new"), (10, "ageing"), (31, "old")])
@@ -88,7 +88,7 @@ def test_what_the_gate_takes_for_no_proof_looks_like_none(wanted: str) -> None:
 
     def page(one: PastScenario) -> str:
         settings = DashboardSettings(project="mesh", policy=rules)
-        made_of = Sources(reader=history(one), settings=settings, clock=ManualClock(wall_ns=NOW))
+        made_of = DataSources(reader=history(one), settings=settings, clock=ManualClock(wall_ns=NOW))
         return Site(made_of).page(paths.COVERAGE) or ""
 
     assert f"in an environment of class {wanted}" in page(laptop)

@@ -9,18 +9,18 @@ import pytest
 from gate_worlds import NOW, SECOND, history, result
 
 from meshkit_chaos.clock import ManualClock
+from meshkit_chaos.dashboard.data_sources import DashboardSettings, DataSources
 from meshkit_chaos.dashboard.deliveries.page import MAX_ROWS, NEWEST_DELIVERIES
 from meshkit_chaos.dashboard.shared import paths
 from meshkit_chaos.dashboard.site import Site
-from meshkit_chaos.dashboard.sources import DashboardSettings, Sources
-from meshkit_chaos.deliver.action import Action, Delivery, State
-from meshkit_chaos.deliver.message import Message
+from meshkit_chaos.notify.delivery_types import Delivery, DeliveryState, NotifyAction
+from meshkit_chaos.notify.message_content import Message
 
 
-def told(number: int, state: State = "delivered", *, title: str = "About") -> Delivery:
+def told(number: int, state: DeliveryState = "delivered", *, title: str = "About") -> Delivery:
     """The higher its number, the older it is."""
     message = Message(title=f"{title} {number:04}", lead="", tone="bad")
-    action = Action(
+    action = NotifyAction(
         key=f"v1:{number}", channel="chat", thread=f"{number}", occasion="summary", message=message, reason="r",
         at=NOW - number * SECOND,
     )  # fmt: skip
@@ -28,7 +28,7 @@ def told(number: int, state: State = "delivered", *, title: str = "About") -> De
 
 
 def site(held: Sequence[Delivery], *, served: bool = False) -> Site:
-    sources = Sources(
+    sources = DataSources(
         reader=history(result("pass")),
         settings=DashboardSettings(project="mesh", served=served),
         clock=ManualClock(wall_ns=NOW),

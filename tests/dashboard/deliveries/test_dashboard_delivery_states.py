@@ -8,15 +8,15 @@ import pytest
 from gate_worlds import HOUR, NOW, history, result
 
 from meshkit_chaos.clock import ManualClock
-from meshkit_chaos.dashboard.deliveries.page import STATE_MEANINGS, deliveries
-from meshkit_chaos.dashboard.monitoring.feeds import Feeds
-from meshkit_chaos.dashboard.sources import DashboardSettings, Sources
-from meshkit_chaos.deliver.action import DROPPED, Action, Delivery, Receipt, State
-from meshkit_chaos.deliver.message import Message
+from meshkit_chaos.dashboard.data_sources import DashboardSettings, DataSources
+from meshkit_chaos.dashboard.deliveries.page import STATE_MEANINGS, build_deliveries_page
+from meshkit_chaos.dashboard.monitoring.status_feeds import StatusFeeds
+from meshkit_chaos.notify.delivery_types import DROPPED, Delivery, DeliveryState, NotifyAction, Receipt
+from meshkit_chaos.notify.message_content import Message
 
 
-def told(state: State, *, channel: str = "chat", **changes: Any) -> Delivery:
-    action = Action(
+def told(state: DeliveryState, *, channel: str = "chat", **changes: Any) -> Delivery:
+    action = NotifyAction(
         key=f"v1:{state}",
         channel=channel,
         thread="t",
@@ -30,7 +30,9 @@ def told(state: State, *, channel: str = "chat", **changes: Any) -> Delivery:
 
 def test_what_needs_somebody_stands_first_with_what_to_do(golden) -> None:
     """Dead and ambiguous ones name the key to settle them by; the others do not."""
-    page = deliveries([told("delivered"), told("pending", attempts=3), told("dead"), told("superseded"), told("ambiguous")])
+    page = build_deliveries_page(
+        [told("delivered"), told("pending", attempts=3), told("dead"), told("superseded"), told("ambiguous")]
+    )
     assert [one.state for one in page.lines[:3]] == ["dead", "ambiguous", "pending"]
     assert [one.key for one in page.lines] == ["v1:dead", "v1:ambiguous", "", "", ""]
     assert page.sentence == golden
@@ -39,7 +41,7 @@ def test_what_needs_somebody_stands_first_with_what_to_do(golden) -> None:
 
 def test_channels_are_counted_by_state() -> None:
     """The channel that needs somebody stands first."""
-    page = deliveries(
+    page = build_deliveries_page(
         [told("delivered"), told("delivered"), told("dead", channel="tracker"), told("delivered", channel="tracker")]
     )
     assert [(one.channel, [(state, count) for state, _, count in one.counts]) for one in page.channels] == [
@@ -50,14 +52,14 @@ def test_channels_are_counted_by_state() -> None:
 
 def test_only_states_that_occur_are_explained() -> None:
     """What is ambiguous is said where something is."""
-    assert [state for state, _, _ in deliveries([told("ambiguous")]).states] == ["ambiguous"]
+    assert [state for state, _, _ in build_deliveries_page([told("ambiguous")]).states] == ["ambiguous"]
     assert set(STATE_MEANINGS) >= {"dead", "ambiguous", "pending", "sending", "delivered", "superseded"}
 
 
 @pytest.mark.parametrize("state", ["pending", "sending", "superseded"])
-def test_what_did_not_arrive_is_not_green(state: State) -> None:
+def test_what_did_not_arrive_is_not_green(state: DeliveryState) -> None:
     """Only what a channel took is shown as good."""
-    page = deliveries([told(state)])
+    page = build_deliveries_page([told(state)])
     assert page.lines[0].tone == "not-run"
     assert page.channels[0].tone == "not-run"
     assert page.tone == "not-run"
@@ -70,7 +72,7 @@ def dropped(by: str = "ann", **changes: Any) -> Delivery:
 
 def test_what_a_person_dropped_needs_nobody_and_was_not_delivered(golden) -> None:
     """It is an end: who dropped it, and when, is told; no command is offered, and nothing of it is green or red."""
-    page = deliveries([told("delivered"), dropped()])
+    page = build_deliveries_page([told("delivered"), dropped()])
     assert page.sentence == golden
     assert page.tone == "pass"
     line = next(one for one in page.lines if one.state == "dropped")
@@ -83,7 +85,7 @@ def test_what_a_person_dropped_needs_nobody_and_was_not_delivered(golden) -> Non
 
 def test_what_was_only_dropped_is_no_good_sign(golden) -> None:
     """Where nothing arrived, nothing is green; who dropped it may be unknown."""
-    page = deliveries([dropped(by="")])
+    page = build_deliveries_page([dropped(by="")])
     assert page.tone == "not-run"
     assert page.channels[0].tone == "not-run"
     assert page.lines[0].did == golden
@@ -91,7 +93,7 @@ def test_what_was_only_dropped_is_no_good_sign(golden) -> None:
 
 def test_one_that_died_still_needs_somebody_beside_one_that_was_dropped(golden) -> None:
     """Dropping one settles no other."""
-    page = deliveries([dropped(), told("dead")])
+    page = build_deliveries_page([dropped(), told("dead")])
     assert page.sentence == golden
     assert page.tone == "fail"
     assert [one.state for one in page.lines] == ["dead", "dropped"]
@@ -99,7 +101,7 @@ def test_one_that_died_still_needs_somebody_beside_one_that_was_dropped(golden) 
 
 def test_what_is_settled_raises_no_alarm() -> None:
     """That a later message says it, or that it was refused before a person dropped it, is told quietly; an error is not."""
-    page = deliveries([dropped(), told("superseded", error="said by another"), told("dead", error="refused")])
+    page = build_deliveries_page([dropped(), told("superseded", error="said by another"), told("dead", error="refused")])
     assert {one.state: one.settled for one in page.lines} == {"dropped": True, "superseded": True, "dead": False}
 
 
@@ -107,8 +109,8 @@ def test_metrics_tell_dropped_from_dead() -> None:
     """The alert that comes with the tool asks for dead ones: a person's decision must not wake anybody."""
     clock = ManualClock(wall_ns=NOW)
     held = (dropped(), told("dead"), told("delivered"))
-    feeds = Feeds(
-        Sources(
+    feeds = StatusFeeds(
+        DataSources(
             reader=history(result("pass")),
             settings=DashboardSettings(project="m"),
             clock=clock,
@@ -123,4 +125,4 @@ def test_metrics_tell_dropped_from_dead() -> None:
 
 def test_nothing_sent_is_no_good_sign() -> None:
     """An empty outbox has no tone of success."""
-    assert deliveries(()).tone == "not-run"
+    assert build_deliveries_page(()).tone == "not-run"

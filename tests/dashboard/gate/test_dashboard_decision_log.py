@@ -10,15 +10,15 @@ from gate_worlds import HOUR, NOW, decided, history, overrides, policy, result
 from msgspec import json, structs
 
 from meshkit_chaos.clock import ManualClock
-from meshkit_chaos.dashboard.gate.decision_log import MAX_ENTRIES, decision_log
-from meshkit_chaos.dashboard.gate.page import gate_page
+from meshkit_chaos.dashboard.data_sources import DashboardSettings, DataSources, GateFiles
+from meshkit_chaos.dashboard.gate.decision_log import MAX_ENTRIES, build_decision_log
+from meshkit_chaos.dashboard.gate.page import build_gate_page
 from meshkit_chaos.dashboard.shared import paths
 from meshkit_chaos.dashboard.site import Site
-from meshkit_chaos.dashboard.sources import DashboardSettings, GateFiles, Sources
-from meshkit_chaos.gate.log import NOTHING, LogEntry, sealed, verify
+from meshkit_chaos.gate.audit_log import GENESIS_HASH, LogEntry, seal_entry, verify_log
 from meshkit_chaos.gate.overrides import Overrides
-from meshkit_chaos.history.memory import MemoryHistory
-from meshkit_chaos.slo.codec import encode
+from meshkit_chaos.history.in_memory import MemoryHistory
+from meshkit_chaos.json_codec import encode
 
 DAY = 24 * HOUR
 GRANTED = overrides(
@@ -32,9 +32,9 @@ overrides:
 
 def log_of(*bodies: tuple[int, dict[str, Any]], kind: str = "decision") -> bytes:
     """A whole log of these bodies, each at its instant."""
-    lines, before = b"", NOTHING
+    lines, before = b"", GENESIS_HASH
     for seq, (at, body) in enumerate(bodies):
-        entry = sealed(LogEntry(seq=seq, at=at, kind=kind, body=body, before=before))
+        entry = seal_entry(LogEntry(seq=seq, at=at, kind=kind, body=body, before=before))
         lines, before = lines + encode(entry) + b"\n", entry.hash
     return lines
 
@@ -54,7 +54,7 @@ PASSED, FAILED, WAIVED = (
 def page(log: bytes | None, held: MemoryHistory | None = None) -> str:
     files = GateFiles(overrides=lambda: GRANTED, log=lambda: log)
     settings = DashboardSettings(project="mesh", policy=policy())
-    made_of = Sources(
+    made_of = DataSources(
         reader=held or history(result("fail")), settings=settings, clock=ManualClock(wall_ns=NOW), gate_files=files
     )
     return Site(made_of).page(paths.GATE) or ""
@@ -62,7 +62,9 @@ def page(log: bytes | None, held: MemoryHistory | None = None) -> str:
 
 def test_decisions_are_counted_by_month(golden) -> None:
     """Newest month first, with how often an override was used and what so few decisions can say of that."""
-    made = decision_log(verify(log_of((NOW - 60 * DAY, PASSED), (NOW - 2 * DAY, WAIVED), (NOW - DAY, FAILED), (NOW, PASSED))))
+    made = build_decision_log(
+        verify_log(log_of((NOW - 60 * DAY, PASSED), (NOW - 2 * DAY, WAIVED), (NOW - DAY, FAILED), (NOW, PASSED)))
+    )
     assert [(one.month, one.decisions, one.opened, one.waived) for one in made.months] == [
         ("2026-11", 3, 2, 1),
         ("2026-09", 1, 1, 0),
@@ -74,14 +76,14 @@ def test_decisions_are_counted_by_month(golden) -> None:
 def test_an_override_in_a_blocked_decision_opened_nothing() -> None:
     """The bar of a month shows as opened by overrides only what was open."""
     blocked = {**WAIVED, "open": False}
-    (month,) = decision_log(verify(log_of((NOW - DAY, blocked), (NOW, PASSED)))).months
+    (month,) = build_decision_log(verify_log(log_of((NOW - DAY, blocked), (NOW, PASSED)))).months
     assert (month.opened, month.waived) == (1, 1)
     assert "invalid" not in re.sub(r'width="0[.0]*%"[^>]*', "", str(month.drawing))
 
 
 def test_each_decision_opens_to_its_findings(golden) -> None:
     """What was not good stands in its entry, with the overrides and the hashes; the newest stands first."""
-    made = decision_log(verify(log_of((NOW - DAY, WAIVED), (NOW, FAILED))))
+    made = build_decision_log(verify_log(log_of((NOW - DAY, WAIVED), (NOW, FAILED))))
     newest, older = made.entries
     assert (newest.what, newest.findings[0][:2]) == ("blocked", ("leader-killed", "failed"))
     assert older.tone == "invalid"
@@ -93,14 +95,14 @@ def test_each_decision_opens_to_its_findings(golden) -> None:
 
 def test_an_entry_is_found_by_what_failed_and_by_its_build() -> None:
     """A filter looks in scenarios, codes, builds and hashes."""
-    [entry] = decision_log(verify(log_of((NOW, FAILED)))).entries
+    [entry] = build_decision_log(verify_log(log_of((NOW, FAILED)))).entries
     for word in ("leader-killed", "failed", "blocked", "c0ffee", entry.hash):
         assert word in entry.search
 
 
 def test_a_long_log_lists_the_newest_and_counts_the_others() -> None:
     """Nothing is left out in silence."""
-    made = decision_log(verify(log_of(*((NOW + number, {}) for number in range(MAX_ENTRIES + 3)))))
+    made = build_decision_log(verify_log(log_of(*((NOW + number, {}) for number in range(MAX_ENTRIES + 3)))))
     assert (len(made.entries), made.left) == (MAX_ENTRIES, 3)
     assert "3 older entries" in page(log_of(*((NOW + number, {}) for number in range(MAX_ENTRIES + 3))))
 
@@ -109,7 +111,7 @@ def test_a_long_log_lists_the_newest_and_counts_the_others() -> None:
 @pytest.mark.parametrize("odd", [{}, {"items": 3, "overrides": [1]}, {"subject": [], "items": [{}], "open": "yes"}])
 def test_whatever_a_changed_log_holds_is_shown_and_nothing_breaks(at: int, odd: dict[str, Any]) -> None:
     """Values that no decision has are text, and never open."""
-    [entry] = decision_log(verify(log_of((at, odd)))).entries
+    [entry] = build_decision_log(verify_log(log_of((at, odd)))).entries
     assert (entry.what, entry.when) == ("blocked", "invalid time")
     assert page(log_of((at, odd)))
 
@@ -140,7 +142,9 @@ def test_an_override_says_what_the_gate_made_of_it(golden) -> None:
     assert "used for this build" in page(None)
     assert "not used: " in page(None, history(result("fail", commit="beef")))
     here = structs.replace(GRANTED, protected=False)
-    shown = gate_page(decided(history(result("fail")), file=here), here, None, now=NOW, here=paths.GATE, known=frozenset())
+    shown = build_gate_page(
+        decided(history(result("fail")), file=here), here, None, now=NOW, here=paths.GATE, known=frozenset()
+    )
     assert shown.overrides[0].use == golden
     assert "--overrides-ref" not in shown.overrides[0].use
 
@@ -158,7 +162,7 @@ def test_comparisons_are_a_table() -> None:
         for number in range(12)
     ]
     held = history(result("pass"), *earlier)
-    made_of = Sources(reader=held, settings=DashboardSettings(project="mesh", policy=rules), clock=ManualClock(wall_ns=NOW))
+    made_of = DataSources(reader=held, settings=DashboardSettings(project="mesh", policy=rules), clock=ManualClock(wall_ns=NOW))
     shown = Site(made_of).page(paths.GATE) or ""
     assert "Compared with earlier releases: 2 comparisons" in shown
     assert "converge-one-leader, time" in shown
@@ -171,9 +175,11 @@ def test_no_page_believes_a_changed_log() -> None:
     for told, believed in ((log, True), (log.replace(b'"seq":0', b'"seq":7', 1), False)):
         files = GateFiles(overrides=lambda: GRANTED, log=lambda told=told: told)  # type: ignore[misc]  # bound at once
         made = Site(
-            Sources(reader=held, settings=DashboardSettings(project="mesh"), clock=ManualClock(wall_ns=NOW), gate_files=files)
+            DataSources(
+                reader=held, settings=DashboardSettings(project="mesh"), clock=ManualClock(wall_ns=NOW), gate_files=files
+            )
         )
-        grid, line = made.page(paths.GRID) or "", made.page(paths.scenario("leader-killed")) or ""
+        grid, line = made.page(paths.GRID) or "", made.page(paths.scenario_page("leader-killed")) or ""
         assert (">waived<" in grid) is believed
         assert ('<span class="tag">gate</span>' in line) is believed
         for told_page in (line, grid, made.page(paths.READINESS) or ""):

@@ -6,9 +6,9 @@ from gate_worlds import NOW, decided, policy
 from test_gate_situations import POLICIES, file_of, history_of, rows
 
 from meshkit_chaos.clock import ManualClock
-from meshkit_chaos.dashboard.sources import DashboardSettings, GateFiles, Sources
+from meshkit_chaos.dashboard.data_sources import DashboardSettings, DataSources, GateFiles
 from meshkit_chaos.gate.overrides import Overrides
-from meshkit_chaos.gate.subject import Subject
+from meshkit_chaos.gate.release_candidate import Subject
 
 
 def test_every_situation_of_the_gate_is_decided_alike_on_the_pages() -> None:
@@ -18,7 +18,7 @@ def test_every_situation_of_the_gate_is_decided_alike_on_the_pages() -> None:
         reader, rules, file = history_of(row.results), policy(POLICIES[row.policy]), file_of(row.override) or Overrides()
         settings = DashboardSettings(project="mesh", policy=rules)
         files = GateFiles(overrides=lambda file=file: file)  # type: ignore[misc]  # bound now
-        pages = Sources(reader=reader, settings=settings, clock=ManualClock(wall_ns=NOW), gate_files=files).decision()
+        pages = DataSources(reader=reader, settings=settings, clock=ManualClock(wall_ns=NOW), gate_files=files).decision()
         if pages is None:
             assert row.exit != 0, row
             continue

@@ -13,18 +13,18 @@ from hypothesis import strategies as st
 
 from meshkit_chaos.clock import ManualClock
 from meshkit_chaos.dashboard.cache.query_cache import CachedReader
-from meshkit_chaos.dashboard.changes.blame import SCENARIO_RESULTS
-from meshkit_chaos.dashboard.export import export
+from meshkit_chaos.dashboard.changes.suspect_builds import SCENARIO_RESULTS
+from meshkit_chaos.dashboard.data_sources import GRID_COLUMNS, DashboardSettings, DataSources
 from meshkit_chaos.dashboard.gate.page import MAX_ITEMS
-from meshkit_chaos.dashboard.grid.page import other_grid_pages
-from meshkit_chaos.dashboard.scenario.page import older_results_pages
+from meshkit_chaos.dashboard.grid.page import render_all_grid_subpages
+from meshkit_chaos.dashboard.scenario.page import render_all_older_results_pages
 from meshkit_chaos.dashboard.shared import paths
-from meshkit_chaos.dashboard.shared.paging import page_span, page_starts, row_pages
+from meshkit_chaos.dashboard.shared.pagination import find_page_span, find_page_starts, paginate_rows
 from meshkit_chaos.dashboard.site import PAGES, Site
-from meshkit_chaos.dashboard.sources import GRID_COLUMNS, DashboardSettings, Sources
+from meshkit_chaos.dashboard.static_export import export_site
 from meshkit_chaos.gate.policy import Policy
-from meshkit_chaos.history.memory import MemoryHistory
-from meshkit_chaos.history.model import OverviewReader, PastScenario
+from meshkit_chaos.history.data_model import OverviewReader, PastScenario
+from meshkit_chaos.history.in_memory import MemoryHistory
 
 MANY = 2000
 FAILING = "module-7-holds-through-a-fault-0007"
@@ -32,8 +32,8 @@ LARGEST = 300_000
 POLICY = b'version: 1\nmatch: commit\nrequirements: [{id: all, scenarios: ["*"]}]\n'
 
 
-def sources(held: OverviewReader, *, served: bool = False, rules: Policy | None = None) -> Sources:
-    return Sources(
+def sources(held: OverviewReader, *, served: bool = False, rules: Policy | None = None) -> DataSources:
+    return DataSources(
         reader=held, settings=DashboardSettings(project="mesh", served=served, policy=rules), clock=ManualClock(wall_ns=NOW)
     )
 
@@ -68,7 +68,7 @@ def test_pages_of_nights_hold_every_one_once(instants: list[int], count: int) ->
     """From the newest page by its older ones to the last, each invocation stands on one page, and the way back is the same."""
     way, shown, before = [], 0, None
     while True:
-        here = page_span(instants, before, count=count)
+        here = find_page_span(instants, before, count=count)
         assert here.newer == (way[-1] if way else None)
         assert here.later == bool(way)
         assert [one for one in instants if before is None or one < before] == instants[shown:]
@@ -78,13 +78,13 @@ def test_pages_of_nights_hold_every_one_once(instants: list[int], count: int) ->
             break
         before = here.older
     assert shown == len(instants)
-    assert tuple(way) == page_starts(instants, count=count)
+    assert tuple(way) == find_page_starts(instants, count=count)
 
 
 @given(st.lists(st.integers(1, 500), max_size=60), st.integers(1, 700))
 def test_parts_hold_every_row_in_order_and_are_no_larger_than_they_must(weights: list[int], most: int) -> None:
     """Together they are all rows; a part is too large only where one row alone is."""
-    told = [weights[one] for one in row_pages(weights, most=most)]
+    told = [weights[one] for one in paginate_rows(weights, max_bytes=most)]
     assert [weight for part in told for weight in part] == weights
     assert all(sum(part) <= most or len(part) == 1 for part in told)
 
@@ -122,7 +122,7 @@ def test_all_pages_of_the_grid_are_made_and_lead_to_each_other() -> None:
     """Of older nights and of further scenarios: every scenario once for each page of nights, and no link leads nowhere."""
     names = tuple(f"scenario-{number:03d}" for number in range(60))
     made = sources(nights(40, names))
-    pages = {paths.GRID: Site(made).page(paths.GRID) or "", **dict(other_grid_pages(made))}
+    pages = {paths.GRID: Site(made).page(paths.GRID) or "", **dict(render_all_grid_subpages(made))}
     assert len(pages) >= 4
     rows = [row for page in pages.values() for row in re.findall(r'<tr data-search="([\w-]+)', page)]
     assert sorted(rows) == sorted(2 * names)
@@ -134,7 +134,7 @@ def test_all_pages_of_the_grid_are_made_and_lead_to_each_other() -> None:
 
 def test_an_export_has_the_older_nights(tmp_path: Path) -> None:
     """They are files, and the newest page leads to them."""
-    export(site(nights(35)), tmp_path / "site", progress=lambda _: None)
+    export_site(site(nights(35)), tmp_path / "site", progress=lambda _: None)
     older = link((tmp_path / "site" / paths.GRID).read_text(), "Older runs") or ""
     assert columns((tmp_path / "site" / older).read_text()) == [f"I{night:04d}" for night in range(GRID_COLUMNS, 35)]
 
@@ -189,7 +189,13 @@ def many(count: int) -> MemoryHistory:
 def test_no_page_is_large_with_two_thousand_scenarios(large: CachedReader, served: bool) -> None:
     """Each kind of page stays under 300 kB."""
     made = site(large, served=served)
-    pages = [*PAGES, paths.grid(None, 40), paths.invocation("I0000"), paths.scenario(FAILING), paths.run("R0-7-1")]
+    pages = [
+        *PAGES,
+        paths.grid_page(None, 40),
+        paths.invocation_page("I0000"),
+        paths.scenario_page(FAILING),
+        paths.run_page("R0-7-1"),
+    ]
     texts = {path: made.page(path) for path in pages}
     assert {path for path, text in texts.items() if text is None} <= {"by-version.html"}  # the usual page is by version
     assert {path: len(text.encode()) for path, text in texts.items() if text and len(text.encode()) >= LARGEST} == {}
@@ -212,7 +218,7 @@ def test_the_first_rows_of_many_are_those_that_fail(large: CachedReader) -> None
 def test_older_results_of_a_scenario_are_reached_link_by_link() -> None:
     """From its page on, every result it ever had stands on one of the pages; those are files in an export, too."""
     made, count = sources(nights(520)), 520
-    path, seen, way = paths.scenario("leader-killed"), set(), []
+    path, seen, way = paths.scenario_page("leader-killed"), set(), []
     while True:
         page = Site(made).page(path) or ""
         assert len(page) < LARGEST
@@ -222,7 +228,7 @@ def test_older_results_of_a_scenario_are_reached_link_by_link() -> None:
             break
         path = urljoin(path, more)
     assert seen == {f"I{night:04d}" for night in range(count)}
-    assert [path for path, _ in older_results_pages(made, "leader-killed", room=SCENARIO_RESULTS)] == way[1:]
+    assert [path for path, _ in render_all_older_results_pages(made, "leader-killed", page_size=SCENARIO_RESULTS)] == way[1:]
     assert len(way) == 4
 
 
@@ -232,8 +238,8 @@ def test_results_of_one_instant_do_not_fall_between_two_pages() -> None:
     for number in range(450):
         one = result("pass", invocation=f"I{number:04d}", hours=2 + 24 * (number // 3))
         held.add(invocation([one]), [one])
-    pages = [Site(sources(held)).page(paths.scenario("leader-killed")) or ""]
-    pages += [text for _, text in older_results_pages(sources(held), "leader-killed", room=SCENARIO_RESULTS)]
+    pages = [Site(sources(held)).page(paths.scenario_page("leader-killed")) or ""]
+    pages += [text for _, text in render_all_older_results_pages(sources(held), "leader-killed", page_size=SCENARIO_RESULTS)]
     assert {name for page in pages for name in re.findall(r"invocation/(I\d+)\.html", page)} == {
         f"I{number:04d}" for number in range(450)
     }
@@ -243,7 +249,7 @@ def test_a_hostile_name_has_its_older_results_too() -> None:
     """Whatever stands in it: the link leads to the page, which shows it as text and nothing more."""
     name = "a~41.5 <script>alert(1)</script>/..\u202e"
     held = nights(SCENARIO_RESULTS + 3, (name,))
-    path = urljoin(paths.scenario(name), link(site(held).page(paths.scenario(name)) or "", "Older results") or "")
+    path = urljoin(paths.scenario_page(name), link(site(held).page(paths.scenario_page(name)) or "", "Older results") or "")
     page = site(held).page(path) or ""
     assert f"I{SCENARIO_RESULTS + 2:04d}" in page
     assert "<script>alert" not in page

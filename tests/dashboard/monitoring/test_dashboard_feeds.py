@@ -12,19 +12,24 @@ from gate_worlds import HOUR, NOW, history, invocation, one_run, policy, result
 from test_dashboard_pages import HOSTILE, NIGHTLY
 
 from meshkit_chaos.clock import ManualClock
-from meshkit_chaos.dashboard.export import export
-from meshkit_chaos.dashboard.monitoring.feeds import Feeds
-from meshkit_chaos.dashboard.monitoring.grafana import ALERTS, DASHBOARD, dashboard, files
-from meshkit_chaos.dashboard.shared.paths import plain
+from meshkit_chaos.dashboard.data_sources import DashboardSettings, DataSources
+from meshkit_chaos.dashboard.monitoring.grafana import (
+    ALERTS_FILE,
+    DASHBOARD_FILE,
+    build_grafana_dashboard,
+    render_grafana_files,
+)
+from meshkit_chaos.dashboard.monitoring.status_feeds import StatusFeeds
+from meshkit_chaos.dashboard.shared.paths import encode_name
 from meshkit_chaos.dashboard.site import Site
-from meshkit_chaos.dashboard.sources import DashboardSettings, Sources
-from meshkit_chaos.history.memory import MemoryHistory
+from meshkit_chaos.dashboard.static_export import export_site
+from meshkit_chaos.history.in_memory import MemoryHistory
 
 
-def feeds(held: MemoryHistory, *, nightly: bool = False, now: int = NOW) -> Feeds:
+def feeds(held: MemoryHistory, *, nightly: bool = False, now: int = NOW) -> StatusFeeds:
     settings = DashboardSettings(project="mesh", policy=policy(NIGHTLY) if nightly else None)
     clock = ManualClock(wall_ns=now)
-    return Feeds(Sources(reader=held, settings=settings, clock=clock))
+    return StatusFeeds(DataSources(reader=held, settings=settings, clock=clock))
 
 
 def samples(text: str) -> dict[str, float]:
@@ -56,7 +61,7 @@ def test_what_was_announced_and_left_nothing_is_missing() -> None:
     held.add(invocation([newer], "leader-killed"), [newer])
     text = feeds(held).metrics()
     assert verdict_of(text, "leader-killed") == ["missing"]
-    assert "missing" in (feeds(held).badge("scenario/leader-killed.svg") or "")
+    assert "missing" in (feeds(held).render_badge_at("scenario/leader-killed.svg") or "")
 
 
 def test_a_refused_run_leaves_the_dirt_there() -> None:
@@ -100,7 +105,7 @@ def test_an_empty_history_tells_nothing_good() -> None:
 def test_a_badge_is_green_only_for_a_fresh_pass(verdict: str, hours: int, said: str) -> None:
     """Everything else has another word, sign and colour."""
     held = feeds(history(result(verdict, hours=hours)))  # type: ignore[arg-type]  # one of the verdicts
-    drawn = held.badge("scenario/leader-killed.svg") or ""
+    drawn = held.render_badge_at("scenario/leader-killed.svg") or ""
     assert said in drawn
     assert ("✓" in drawn) == ("#1a6b34" in drawn) == ((verdict, hours) == ("pass", 2))
 
@@ -108,7 +113,7 @@ def test_a_badge_is_green_only_for_a_fresh_pass(verdict: str, hours: int, said: 
 @pytest.mark.parametrize("path", ["scenario/nobody.svg", "module/nobody.svg", "release/nobody.svg", "release.svg"])
 def test_a_badge_of_what_is_not_known_says_so(path: str) -> None:
     """It is a picture all the same, and not a green one."""
-    drawn = feeds(MemoryHistory()).badge(path) or ""
+    drawn = feeds(MemoryHistory()).render_badge_at(path) or ""
     assert "unknown" in drawn
     assert "✓" not in drawn
 
@@ -116,14 +121,14 @@ def test_a_badge_of_what_is_not_known_says_so(path: str) -> None:
 @pytest.mark.parametrize("path", ["", "x", ".svg", "scenario/x.png", "other/x.svg", "../release.svg", "scenario/a/b.svg"])
 def test_what_is_no_badge_is_none(path: str) -> None:
     """No picture is made up for another path."""
-    assert feeds(history(result("pass"))).badge(path) is None
+    assert feeds(history(result("pass"))).render_badge_at(path) is None
 
 
 def test_hostile_names_stay_text() -> None:
     """In a badge they are characters, in a metric one label value on one line."""
     bad = result("fail", scenario=HOSTILE, subject={"version": HOSTILE}, modules=(HOSTILE, 'x"} 1\nup 1\\'), severity=HOSTILE)
     held = feeds(history(bad))
-    for path, drawn in held.badges():
+    for path, drawn in held.render_all_badges():
         tree = ET.fromstring(drawn)
         assert {one.tag.rpartition("}")[2] for one in tree.iter()} == {"svg", "title", "rect", "g", "text"}, path
         assert "\x1b" not in drawn
@@ -138,35 +143,35 @@ def test_an_export_has_the_badges_and_takes_old_ones_away(tmp_path: Path) -> Non
     for scenario in ("old", "new"):
         held = history(result("pass", scenario=scenario, modules=("m",)))
         settings, clock = DashboardSettings(project="mesh"), ManualClock(wall_ns=NOW)
-        export(
-            Site(Sources(reader=held, settings=settings, clock=clock)),
+        export_site(
+            Site(DataSources(reader=held, settings=settings, clock=clock)),
             tmp_path / "site",
             progress=lambda count: None,
-            more=feeds(held).badges(),
+            extra_files=feeds(held).render_all_badges(),
         )
     found = {file.relative_to(tmp_path / "site").as_posix() for file in (tmp_path / "site").rglob("*.svg")}
-    release = plain("1.4.2")
+    release = encode_name("1.4.2")
     assert found == {f"badge/{name}.svg" for name in ("release", f"release/{release}", "module/m", "scenario/new")}
 
 
 def test_the_badge_of_a_release_is_green_only_over_an_open_gate() -> None:
     """Every scenario passed, and a night that was due did not come: the gate is closed, and the badge says so."""
     good = result("pass", modules=("m",), hours=2, subject={"version": "1", "branch": "main", "commit": "c0ffee"})
-    assert ": ready" not in (feeds(history(good), nightly=True, now=NOW + 30 * HOUR).badge("release.svg") or "")
+    assert ": ready" not in (feeds(history(good), nightly=True, now=NOW + 30 * HOUR).render_badge_at("release.svg") or "")
     late = history(result("pass", modules=("m",), hours=30, subject={"version": "1", "branch": "main", "commit": "c0ffee"}))
     closed = feeds(late, nightly=True)
     for path in ("release.svg", "release/1.svg"):
-        assert "the gate is not open" in (closed.badge(path) or "")
-    assert "the gate is not open" in dict(closed.badges())["badge/release.svg"]
-    assert "ready" in (feeds(history(good)).badge("release.svg") or "")
+        assert "the gate is not open" in (closed.render_badge_at(path) or "")
+    assert "the gate is not open" in dict(closed.render_all_badges())["badge/release.svg"]
+    assert "ready" in (feeds(history(good)).render_badge_at("release.svg") or "")
 
 
 def test_the_dashboard_of_grafana_is_whole() -> None:
     """Panels lie beside each other; each has a query and a source asked for at import; none is green without data."""
-    assert json.loads(files()[DASHBOARD]) == dashboard()
-    assert files()[ALERTS].count("- alert:") == 6
+    assert json.loads(render_grafana_files()[DASHBOARD_FILE]) == build_grafana_dashboard()
+    assert render_grafana_files()[ALERTS_FILE].count("- alert:") == 6
     taken: set[tuple[int, int]] = set()
-    for panel in dashboard()["panels"]:
+    for panel in build_grafana_dashboard()["panels"]:
         at = panel["gridPos"]
         mine = {(x, y) for x in range(at["x"], at["x"] + at["w"]) for y in range(at["y"], at["y"] + at["h"])}
         assert not mine & taken, panel["title"]
@@ -181,4 +186,4 @@ def test_the_dashboard_of_grafana_is_whole() -> None:
 def test_a_pass_turns_stale_by_itself() -> None:
     """Nothing has to be imported for a badge to stop being green."""
     held = history(result("pass", hours=1))
-    assert "stale" in (feeds(held, now=NOW + 40 * HOUR).badge("scenario/leader-killed.svg") or "")
+    assert "stale" in (feeds(held, now=NOW + 40 * HOUR).render_badge_at("scenario/leader-killed.svg") or "")

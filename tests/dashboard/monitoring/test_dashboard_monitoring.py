@@ -24,9 +24,9 @@ from test_dashboard_feeds import feeds
 from test_dashboard_pages import HOSTILE, NIGHTLY
 
 from meshkit_chaos.clock import ManualClock
-from meshkit_chaos.dashboard.monitoring.alerts import rules
-from meshkit_chaos.dashboard.monitoring.grafana import dashboard
-from meshkit_chaos.history.places import open_place
+from meshkit_chaos.dashboard.monitoring.alert_rules import render_alert_rules
+from meshkit_chaos.dashboard.monitoring.grafana import build_grafana_dashboard
+from meshkit_chaos.history.locations import open_history_at
 
 pytestmark = [
     pytest.mark.slow,
@@ -38,7 +38,7 @@ DIRECT = urllib.request.build_opener(urllib.request.ProxyHandler({}))
 @contextlib.contextmanager
 def scraping(target: str, folder: Path) -> Iterator[str]:
     """A Prometheus that scrapes an address and reads our rules."""
-    (folder / "rules.yaml").write_text(rules(), encoding="utf-8")
+    (folder / "rules.yaml").write_text(render_alert_rules(), encoding="utf-8")
     (folder / "prometheus.yml").write_text(
         "global: {scrape_interval: 1s, evaluation_interval: 1s}\nrule_files: [rules.yaml]\n"
         f"scrape_configs: [{{job_name: chaos, static_configs: [{{targets: ['{target}']}}]}}]\n",
@@ -77,7 +77,7 @@ def until(look: Any, *, seconds: float = 60) -> Any:
 def test_no_panel_is_empty(tmp_path: Path) -> None:
     """Every query and the annotation of the dashboard gives something; the alert on old runs fires, that on dirt does not."""
     (tmp_path / "chaos-gate.yaml").write_bytes(NIGHTLY)
-    with server() as place, open_place(place, ManualClock(wall_ns=START), artifacts=str(tmp_path / "artifacts")) as held:
+    with server() as place, open_history_at(place, ManualClock(wall_ns=START), artifacts=str(tmp_path / "artifacts")) as held:
         for number in range(3):
             held.add(written(variant(evidence_of(TWO), number * 90_000), tmp_path / f"out{number}"))
         empty = [text for text in sql_queries() if not rows(place, text)]
@@ -97,12 +97,14 @@ def test_no_panel_is_empty(tmp_path: Path) -> None:
 
 
 def prometheus_queries() -> list[str]:
-    return [target["expr"] for panel in dashboard()["panels"] for target in panel["targets"] if "expr" in target]
+    return [target["expr"] for panel in build_grafana_dashboard()["panels"] for target in panel["targets"] if "expr" in target]
 
 
 def sql_queries() -> list[str]:
-    found = [target["rawSql"] for panel in dashboard()["panels"] for target in panel["targets"] if "rawSql" in target]
-    return [*found, *(one["target"]["rawSql"] for one in dashboard()["annotations"]["list"])]
+    found = [
+        target["rawSql"] for panel in build_grafana_dashboard()["panels"] for target in panel["targets"] if "rawSql" in target
+    ]
+    return [*found, *(one["target"]["rawSql"] for one in build_grafana_dashboard()["annotations"]["list"])]
 
 
 def rows(place: str, text: str) -> list[Any]:
@@ -177,10 +179,10 @@ def test_alerts_fire_when_they_should(tmp_path: Path) -> None:
     text = ALERTS_TEST
     for word, name in (("NIGHT", "ChaosNightMissed"), ("RUNS", "ChaosRunsStopped"), ("METRICS", "ChaosMetricsMissing"),
                        ("DIRTY", "ChaosEnvironmentDirty")):  # fmt: skip
-        told = rules().partition(f"alert: {name}\n")[2]
+        told = render_alert_rules().partition(f"alert: {name}\n")[2]
         summary, what = re.findall(r'summary: "(.*?)", description: "(.*?)"}', told)[0]
         text = text.replace(f"SUMMARY_{word}", summary).replace(f"WHAT_{word}", what)
-    (tmp_path / "rules.yaml").write_text(rules(), encoding="utf-8")
+    (tmp_path / "rules.yaml").write_text(render_alert_rules(), encoding="utf-8")
     (tmp_path / "test.yaml").write_text(text, encoding="utf-8")
     for command in (["check", "rules", "rules.yaml"], ["test", "rules", "test.yaml"]):
         done = subprocess.run(["promtool", *command], cwd=tmp_path, capture_output=True, text=True, check=False)

@@ -9,13 +9,13 @@ from gate_worlds import NOW, history, one_run, overrides, policy, result
 from msgspec import structs
 
 from meshkit_chaos.clock import ManualClock
-from meshkit_chaos.dashboard.monitoring.badges import release_badge
-from meshkit_chaos.dashboard.readiness.page import readiness_of
+from meshkit_chaos.dashboard.data_sources import DashboardSettings, DataSources, GateFiles
+from meshkit_chaos.dashboard.monitoring.badges import render_release_badge
+from meshkit_chaos.dashboard.readiness.page import load_readiness
 from meshkit_chaos.dashboard.shared import paths
 from meshkit_chaos.dashboard.site import Site
-from meshkit_chaos.dashboard.sources import DashboardSettings, GateFiles, Sources
-from meshkit_chaos.history.model import PastScenario
-from meshkit_chaos.history.renaming import Renamed, present_names
+from meshkit_chaos.history.data_model import PastScenario
+from meshkit_chaos.history.scenario_renames import RenamingReader, current_ids
 from meshkit_chaos.judge.verdict import VerdictName
 
 MAIN, OLD = ("main", "1.3"), ("release/1.2", "1.2")
@@ -31,17 +31,17 @@ def night(which: tuple[str, str], number: float, verdict: VerdictName = "pass", 
     return result(verdict, hours=24 * number + 2, **{**told, **changes})  # type: ignore[arg-type]  # a test names the fields
 
 
-def sources(results: Sequence[PastScenario], **more: object) -> Sources:
+def sources(results: Sequence[PastScenario], **more: object) -> DataSources:
     settings = DashboardSettings(project="mesh", policy=more.pop("policy", None))  # type: ignore[arg-type]  # as above
-    return Sources(reader=Renamed(history(*results)), settings=settings, clock=ManualClock(wall_ns=NOW), **more)  # type: ignore[arg-type]  # as above
+    return DataSources(reader=RenamingReader(history(*results)), settings=settings, clock=ManualClock(wall_ns=NOW), **more)  # type: ignore[arg-type]  # as above
 
 
-def text_of(made: Sources, path: str) -> str:
+def text_of(made: DataSources, path: str) -> str:
     page = Site(made).page(path) or ""
     return re.sub(r"\s+", " ", re.sub(r"<[^>]*>", " ", page.partition("<main")[2].partition("<footer")[0]))
 
 
-def headline(made: Sources, path: str = paths.READINESS) -> tuple[str, str]:
+def headline(made: DataSources, path: str = paths.READINESS) -> tuple[str, str]:
     """The sign and the sentence on top."""
     top = (Site(made).page(path) or "").partition("<h1>")[2].partition("</h1>")[0]
     sign = re.search(r'href="#sign-([\w-]+)"', top)
@@ -53,9 +53,9 @@ def test_a_lucky_night_does_not_make_main_ready() -> None:
     made = sources([night(MAIN, number, "fail" if number in (2, 5, 8) else "pass") for number in range(12)])
     said = "main is flaky: it passed its last 2 nightly runs, but 3 of its last 10 nightly runs failed."
     assert headline(made, paths.BY_BRANCH) == ("inconclusive", said)
-    assert "3 of its last 10 nightly runs failed" in release_badge(readiness_of(made))
-    assert "#1a6b34" not in release_badge(readiness_of(made))
-    assert not readiness_of(made).ready
+    assert "3 of its last 10 nightly runs failed" in render_release_badge(load_readiness(made))
+    assert "#1a6b34" not in render_release_badge(load_readiness(made))
+    assert not load_readiness(made).ready
 
 
 def test_failures_of_several_scenarios_are_counted_by_the_night(golden) -> None:
@@ -86,8 +86,8 @@ def test_an_old_version_has_the_nights_of_the_branch_that_builds_it_now(golden) 
     """Main built it once, too: what main breaks since is not its own."""
     once = [night(("main", "1.2"), 20 + number) for number in range(3)]
     made = sources([*(night(MAIN, number, "fail") for number in range(5)), *(night(OLD, n) for n in range(5)), *once])
-    assert [one.status for one in readiness_of(made).summaries] == ["regressed", "pass"]
-    assert [one.words for one in readiness_of(made).summaries] == golden
+    assert [one.status for one in load_readiness(made).summaries] == ["regressed", "pass"]
+    assert [one.words for one in load_readiness(made).summaries] == golden
 
 
 def test_the_gate_is_asked_of_the_build_that_the_protected_branch_tested() -> None:
@@ -101,7 +101,7 @@ def test_the_gate_is_asked_of_the_build_that_the_protected_branch_tested() -> No
 def test_a_policy_names_its_protected_branches() -> None:
     """Where the trunk has another name, it leads as main does."""
     rules = structs.replace(policy(), branches=("develop",))
-    ready = readiness_of(sources([night(MAIN, 0), night(("develop", "2.0"), 0.1)], policy=rules), by="branch")
+    ready = load_readiness(sources([night(MAIN, 0), night(("develop", "2.0"), 0.1)], policy=rules), by="branch")
     assert [name for name, _ in ready.releases] == ["develop", "main"]
 
 
@@ -110,7 +110,7 @@ def test_a_hundred_pull_requests_push_no_supported_branch_out_of_sight() -> None
     changes = [night((f"change-{number}", "1.3"), number / 100) for number in range(100)]
     kept = [night((f"release/1.{number}", f"1.{number}"), 5 + number, "fail" if number == 1 else "pass") for number in range(7)]
     made = sources([*changes, night(MAIN, 1.5), *kept])
-    names = [name for name, _ in readiness_of(made, by="branch").releases]
+    names = [name for name, _ in load_readiness(made, by="branch").releases]
     assert names == ["main", *(f"release/1.{number}" for number in range(7))]
     first = text_of(made, paths.READINESS).partition("Modules by")[0]
     assert all(name in first for name in names)
@@ -141,7 +141,7 @@ def test_a_waived_release_has_a_sign_of_its_own(golden) -> None:
     sign, said = headline(made)
     assert sign == "waived"
     assert said == golden
-    assert "◇ ready, 1 waived" in release_badge(readiness_of(made))
+    assert "◇ ready, 1 waived" in render_release_badge(load_readiness(made))
 
 
 def test_a_renamed_scenario_keeps_its_past() -> None:
@@ -154,17 +154,17 @@ def test_a_renamed_scenario_keeps_its_past() -> None:
     made = sources(results)
     assert re.findall(r'<tr data-search="([\w-]+)', Site(made).page(paths.GRID) or "") == ["shard-gone"]
     for name in ("shard-gone", "shard-lost"):
-        said = text_of(made, paths.scenario(name))
+        said = text_of(made, paths.scenario_page(name))
         assert "fails 1 in 2" in said
         assert "release/1.2" in said
-    assert readiness_of(made).rows[0].cells[0].status == "pass"
+    assert load_readiness(made).rows[0].cells[0].status == "pass"
     written = dict(Site(made).every())
-    assert {paths.scenario("shard-gone"), paths.scenario("shard-lost")} <= written.keys()
+    assert {paths.scenario_page("shard-gone"), paths.scenario_page("shard-lost")} <= written.keys()
 
 
 def test_names_are_followed_as_far_as_they_lead() -> None:
     """Twice renamed is once at the end; two that took each other's name keep each its own past."""
     first = [night(MAIN, 2, scenario="a"), night(MAIN, 1, scenario="b", was="a"), night(MAIN, 0, scenario="c", was="b")]
-    assert present_names(first) == {"a": "c", "b": "c"}
+    assert current_ids(first) == {"a": "c", "b": "c"}
     swapped = [night(MAIN, 0, scenario="a", was="b"), night(MAIN, 0, scenario="b", was="a")]
-    assert present_names(swapped) == {}
+    assert current_ids(swapped) == {}

@@ -13,21 +13,21 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from msgspec import json, structs
 
-from meshkit_chaos.dashboard.gate.page import gate_page
-from meshkit_chaos.dashboard.monitoring.badges import release_badge
-from meshkit_chaos.dashboard.readiness.median_times import median_times
-from meshkit_chaos.dashboard.readiness.release_status import ACCEPTED, STATUS_MEANINGS, WORST_FIRST, ScenarioStatus
-from meshkit_chaos.dashboard.readiness.view import NO_MODULE, Readiness, Retired, none_retired, readiness
-from meshkit_chaos.dashboard.readiness.waivers import NO_WAIVERS, Waiver, Waivers, waivers
-from meshkit_chaos.dashboard.shared.releases import branch_ranks, no_ranks, release_key, releases
-from meshkit_chaos.gate.log import NOTHING, Chain, LogEntry, sealed
+from meshkit_chaos.dashboard.gate.page import build_gate_page
+from meshkit_chaos.dashboard.monitoring.badges import render_release_badge
+from meshkit_chaos.dashboard.readiness.median_times import compare_median_times
+from meshkit_chaos.dashboard.readiness.readiness_table import NO_MODULE, Readiness, RetiredCheck, build_readiness, never_retired
+from meshkit_chaos.dashboard.readiness.release_status import NON_BLOCKING, STATUS_MEANINGS, WORST_FIRST, ScenarioStatus
+from meshkit_chaos.dashboard.readiness.waivers import NO_WAIVERS, Waiver, Waivers, find_waivers
+from meshkit_chaos.dashboard.shared.releases import find_release_key, group_releases, make_branch_ranker, rank_all_equal
+from meshkit_chaos.gate.audit_log import GENESIS_HASH, LogEntry, VerifiedLog, seal_entry
 from meshkit_chaos.gate.overrides import Overrides
-from meshkit_chaos.history.cells import cell_of
-from meshkit_chaos.history.memory import MemoryHistory
-from meshkit_chaos.history.model import PastInvocation, PastObjective, PastScenario
+from meshkit_chaos.history.data_model import PastInvocation, PastObjective, PastScenario
+from meshkit_chaos.history.in_memory import MemoryHistory
+from meshkit_chaos.history.result_cells import summarise_as_cell
+from meshkit_chaos.json_codec import encode
 from meshkit_chaos.judge.verdict import VerdictName
 from meshkit_chaos.slo import Duration
-from meshkit_chaos.slo.codec import encode
 from thoroughness import examples
 
 SECOND = 10**9
@@ -45,22 +45,22 @@ def told(
     given_waivers: Waivers = NO_WAIVERS,
     required: Sequence[str] = (),
     invocations: Sequence[PastInvocation] = (),
-    retired: Retired = none_retired,
+    retired: RetiredCheck = never_retired,
 ) -> Readiness:
     """Readiness of a small history, as of now."""
     held = MemoryHistory([*invocations], results) if invocations else history(*results)
     newest = held.newest(60)
-    return readiness(
+    return build_readiness(
         key,
-        releases(newest, key=key),
+        group_releases(newest, key=key),
         held.cells([one.invocation for one in newest]),
         held.known(),
         now=NOW,
-        fresh=Duration.parse("36h"),
+        max_age=Duration.parse("36h"),
         here="index.html",
         waivers=given_waivers,
         required=required,
-        rank=no_ranks if retired is none_retired else branch_ranks(None),
+        rank=rank_all_equal if retired is never_retired else make_branch_ranker(None),
         retired=retired,
     )
 
@@ -207,9 +207,9 @@ def _timed(times: dict[str, tuple[float, float]], *, each: int) -> list[PastScen
 
 def test_a_time_without_an_end_is_never_what_another_is_slower_than() -> None:
     """A release before whose median is censored shows nothing to be faster."""
-    ones = [cell_of(result("pass", runs=(one_run("pass", time=time),))) for time in ((5, 6), (4, None))]
-    held = releases([invocation([result("pass", subject=of(name, name))]) for name in ("b", "a")], key="version")
-    found = median_times([[ones[0]], [ones[1]]], held, 0, level=1)
+    ones = [summarise_as_cell(result("pass", runs=(one_run("pass", time=time),))) for time in ((5, 6), (4, None))]
+    held = group_releases([invocation([result("pass", subject=of(name, name))]) for name in ("b", "a")], key="version")
+    found = compare_median_times([[ones[0]], [ones[1]]], held, 0, level=1)
     assert found is not None
     assert found.before is not None
     assert found.before.words.startswith("more than")
@@ -232,19 +232,19 @@ def test_many_scenarios_of_a_module_are_counted_and_some_are_listed() -> None:
 def test_release_keys() -> None:
     """What is wanted wins, then the version, then the branch."""
     branch = invocation([result("pass", subject={"branch": "main"})])
-    assert release_key([branch]) == "branch"
-    assert release_key([branch, invocation([result("pass")])]) == "version"
-    assert release_key([branch], wanted="train") == "train"
+    assert find_release_key([branch]) == "branch"
+    assert find_release_key([branch, invocation([result("pass")])]) == "version"
+    assert find_release_key([branch], preferred="train") == "train"
 
 
 # What is waived
 
 
-def chain_of(file: Overrides, *results: PastScenario, hours: float = 1, kind: str = "decision") -> Chain:
+def chain_of(file: Overrides, *results: PastScenario, hours: float = 1, kind: str = "decision") -> VerifiedLog:
     """The gate's log of one decision about the usual subject, with a history of these results."""
     body = json.decode(encode(decided(history(*results), file=file)))
-    entry = LogEntry(seq=0, at=NOW - int(hours * HOUR), kind=kind, body=body, before=NOTHING)
-    return Chain(entries=(sealed(entry),), problems=())
+    entry = LogEntry(seq=0, at=NOW - int(hours * HOUR), kind=kind, body=body, before=GENESIS_HASH)
+    return VerifiedLog(entries=(seal_entry(entry),), problems=())
 
 
 FAILED = result("fail")
@@ -253,7 +253,7 @@ FILE = overrides(GRANTED)
 
 def test_a_waiver_shows_who_why_and_until_when() -> None:
     """A failure that the gate accepted is waived and keeps nothing back, and it is not called a pass."""
-    made = told([FAILED], given_waivers=waivers(chain_of(FILE, FAILED), None, FILE, now=NOW))
+    made = told([FAILED], given_waivers=find_waivers(chain_of(FILE, FAILED), None, FILE, now=NOW))
     one = only(made)
     assert one.status == "waived"
     assert one.waiver is not None
@@ -274,7 +274,7 @@ def test_a_waiver_shows_who_why_and_until_when() -> None:
 def test_an_override_that_does_not_hold_any_more_waives_nothing(change: dict[str, Any] | None, said: str) -> None:
     """One that was changed or taken away leaves a failure a failure, and the page says what became of it."""
     kept = () if change is None else (structs.replace(FILE.entries[0], **change),)
-    found = waivers(chain_of(FILE, FAILED), None, structs.replace(FILE, entries=kept), now=NOW)
+    found = find_waivers(chain_of(FILE, FAILED), None, structs.replace(FILE, entries=kept), now=NOW)
     one = only(told([FAILED], given_waivers=found))
     assert one.status == "fail"
     assert said in one.note
@@ -283,16 +283,16 @@ def test_an_override_that_does_not_hold_any_more_waives_nothing(change: dict[str
 def test_a_revoked_override_waives_nothing() -> None:
     """The log still holds the decision that used it, and the gate's page shows its state."""
     revoked = structs.replace(FILE, revoked={FILE.entries[0].id: "cy: it loses writes"})
-    one = only(told([FAILED], given_waivers=waivers(chain_of(FILE, FAILED), None, revoked, now=NOW)))
+    one = only(told([FAILED], given_waivers=find_waivers(chain_of(FILE, FAILED), None, revoked, now=NOW)))
     assert (one.status, "cy" in one.note) == ("fail", True)
-    page = gate_page(None, revoked, None, now=NOW, here="gate.html", known=set())
+    page = build_gate_page(None, revoked, None, now=NOW, here="gate.html", known=set())
     assert [line.state for line in page.overrides] == ["revoked"]
 
 
 def test_an_override_that_ended_waives_nothing() -> None:
     """The same override, a day after its end."""
     late = FILE.entries[0].expires + 24 * HOUR
-    found = waivers(chain_of(FILE, FAILED), None, FILE, now=late)
+    found = find_waivers(chain_of(FILE, FAILED), None, FILE, now=late)
     assert not found.in_force
     assert "expired on 2026-12-01" in next(iter(found.ended.values()))
 
@@ -301,47 +301,47 @@ def test_a_refused_override_waives_nothing() -> None:
     """Neither in a decision of now nor in the log."""
     loose = structs.replace(FILE, protected=False)
     decision = decided(history(FAILED), file=loose)
-    assert waivers(chain_of(loose, FAILED), decision, loose, now=NOW) == Waivers()
+    assert find_waivers(chain_of(loose, FAILED), decision, loose, now=NOW) == Waivers()
 
 
 def test_a_decision_of_now_that_refuses_outweighs_the_log() -> None:
     """A worse result of the same build came after the gate had accepted the first."""
     worse = result("fail", hours=1, runs=(one_run("fail", time=_ns(20, 21)),))
     decision = decided(history(FAILED, worse), file=FILE)
-    assert not waivers(chain_of(FILE, FAILED), decision, FILE, now=NOW).in_force
+    assert not find_waivers(chain_of(FILE, FAILED), decision, FILE, now=NOW).in_force
 
 
 def test_that_we_read_an_override_from_a_file_takes_nothing_from_the_gate() -> None:
     """The gate had it from its protected branch, and it is the same one."""
     here = structs.replace(FILE, protected=False)
     decision = decided(history(FAILED), file=here)
-    assert waivers(chain_of(FILE, FAILED), decision, here, now=NOW).in_force
+    assert find_waivers(chain_of(FILE, FAILED), decision, here, now=NOW).in_force
 
 
 def test_a_log_that_was_changed_waives_nothing() -> None:
     """Not even what its lines say that still fit."""
     chain = structs.replace(chain_of(FILE, FAILED), problems=("line 2 was changed",))
-    assert waivers(chain, None, FILE, now=NOW) == Waivers()
+    assert find_waivers(chain, None, FILE, now=NOW) == Waivers()
 
 
 def test_a_waiver_does_not_speak_for_what_came_after_it() -> None:
     """A failure of the same build that the gate had not seen when it decided is a failure."""
     later = result("fail", hours=0.5)
-    one = only(told([FAILED, later], given_waivers=waivers(chain_of(FILE, FAILED), None, FILE, now=NOW)))
+    one = only(told([FAILED, later], given_waivers=find_waivers(chain_of(FILE, FAILED), None, FILE, now=NOW)))
     assert one.status == "fail"
 
 
 def test_a_waiver_is_for_one_build() -> None:
     """Another commit that fails alike is not waived."""
     other = result("fail", hours=0.5, commit="beef")
-    assert only(told([other], given_waivers=waivers(chain_of(FILE, FAILED), None, FILE, now=NOW))).status == "fail"
+    assert only(told([other], given_waivers=find_waivers(chain_of(FILE, FAILED), None, FILE, now=NOW))).status == "fail"
 
 
 def test_the_newest_decision_about_a_build_counts() -> None:
     """What was accepted once and was refused later is not waived."""
     once = chain_of(FILE, FAILED, hours=2).entries
     again = chain_of(structs.replace(FILE, protected=False), FAILED).entries
-    assert not waivers(Chain(entries=(*once, *again), problems=()), None, FILE, now=NOW).in_force
+    assert not find_waivers(VerifiedLog(entries=(*once, *again), problems=()), None, FILE, now=NOW).in_force
 
 
 def test_what_is_no_decision_waives_nothing() -> None:
@@ -354,18 +354,18 @@ def test_what_is_no_decision_waives_nothing() -> None:
         {"subject": {"commit": "c"}, "items": [{"scenario": "s", "code": "waived", "overrides": 5}]},
     ]
     entries = tuple(LogEntry(seq=0, at=0, kind="decision", body=body, before="") for body in odd)
-    assert waivers(Chain(entries=entries, problems=()), None, FILE, now=NOW) == Waivers()
-    assert waivers(chain_of(FILE, FAILED, kind="note"), None, FILE, now=NOW) == Waivers()
+    assert find_waivers(VerifiedLog(entries=entries, problems=()), None, FILE, now=NOW) == Waivers()
+    assert find_waivers(chain_of(FILE, FAILED, kind="note"), None, FILE, now=NOW) == Waivers()
 
 
 def test_a_release_with_a_waiver_is_not_green_on_its_badge() -> None:
     """It is ready, says how many failures were accepted, and is no green; nor is a release with an untested module."""
-    ready = told([FAILED], given_waivers=waivers(chain_of(FILE, FAILED), None, FILE, now=NOW))
-    assert "ready, 1 waived" in release_badge(ready)
+    ready = told([FAILED], given_waivers=find_waivers(chain_of(FILE, FAILED), None, FILE, now=NOW))
+    assert "ready, 1 waived" in render_release_badge(ready)
     good = told([result("pass", modules=("m",))])
-    colours = [re.findall('fill="(#[0-9a-f]{6})"', release_badge(one))[1] for one in (ready, good)]
+    colours = [re.findall('fill="(#[0-9a-f]{6})"', render_release_badge(one))[1] for one in (ready, good)]
     assert colours[0] != colours[1]
-    assert "1 module untested" in release_badge(told([result("pass", modules=("m",))], required=("gossip",)))
+    assert "1 module untested" in render_release_badge(told([result("pass", modules=("m",))], required=("gossip",)))
 
 
 # Laws
@@ -410,7 +410,7 @@ def test_losing_a_result_never_makes_a_release_good(whole: list[PastScenario], w
     after = standings([one for one in whole if one is not gone], whole, given_waivers)
     for name, standing in after.items():
         assert standing != "pass" or before[name] == "pass", name
-        assert standing not in ACCEPTED or before[name] in ACCEPTED, name
+        assert standing not in NON_BLOCKING or before[name] in NON_BLOCKING, name
 
 
 @settings(max_examples=examples(80), deadline=None)
@@ -445,12 +445,12 @@ def test_green_needs_a_pass_of_that_release(whole: list[PastScenario]) -> None:
             worst = min((one.status for one in cell.scenarios), key=WORST_FIRST.index)
             assert cell.status == worst
             assert cell.status != "pass" or any(one.verdict == "pass" and one.subject["version"] == name for one in whole)
-            assert made is None or index or made.good == all(one.status in ACCEPTED for one in cell.scenarios)
+            assert made is None or index or made.good == all(one.status in NON_BLOCKING for one in cell.scenarios)
 
 
 def test_a_policy_names_its_modules() -> None:
     """Globs name none: they fit what there is."""
-    from meshkit_chaos.dashboard.readiness.view import required_modules  # noqa: PLC0415  # only here
+    from meshkit_chaos.dashboard.readiness.readiness_table import required_modules  # noqa: PLC0415  # only here
 
     rules = policy(
         'version: 1\nmatch: commit\nrequirements: [{id: a, modules: [leadership, "sh*"]}]\nexercised_within: {gossip: 7d}\n'
@@ -479,7 +479,7 @@ def test_a_module_that_was_only_watched_is_not_ready(golden) -> None:
     assert (made.ready, made.watched) == (False, ("leadership",))
     assert made.sentence == golden
     assert made.rows[0].cells[0].status == "missing"
-    assert "1 module untested" in release_badge(made)
+    assert "1 module untested" in render_release_badge(made)
     both = told([quiet, result("pass", modules=("leadership",), invocation="I")])
     assert (both.ready, both.watched) == (True, ())
 

@@ -6,8 +6,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from meshkit_chaos.dashboard.run.log_lines import RunClock, member_log
-from meshkit_chaos.dashboard.run.log_stamps import read_line
+from meshkit_chaos.dashboard.run.log_alignment import RunClock, parse_member_log
+from meshkit_chaos.dashboard.run.log_line_parser import parse_log_line
 
 SECOND = 10**9
 HOUR = 3600 * SECOND
@@ -41,7 +41,7 @@ LINES = {
 def test_a_known_form_is_read(case: str) -> None:
     """Its instant, its level, and what it says without them."""
     line, level, text = LINES[case]
-    told = read_line(line, near=WALL)
+    told = parse_log_line(line, reference_ns=WALL)
     assert told.wall_ns is not None
     assert abs(told.wall_ns - (WALL + 436_000_000)) < 1000
     assert (told.level, told.text) == (level, text)
@@ -69,22 +69,22 @@ def test_a_known_form_is_read(case: str) -> None:
 )
 def test_what_is_no_stamp_is_none(line: str) -> None:
     """A number, a wrong date or half a JSON line is no time."""
-    assert read_line(line, near=WALL).wall_ns is None
+    assert parse_log_line(line, reference_ns=WALL).wall_ns is None
 
 
 def test_new_year_lies_between_a_stamp_without_a_year_and_its_run() -> None:
     """A line of December in a run that ended in January is of the year before, and the other way round."""
     january = 1_798_761_610 * SECOND  # 2027-01-01T00:00:10Z
-    december = read_line("I1231 23:59:50.000000 1 a.go:1] x", near=january).wall_ns
+    december = parse_log_line("I1231 23:59:50.000000 1 a.go:1] x", reference_ns=january).wall_ns
     assert december == january - 20 * SECOND
-    later = read_line("I0101 00:00:10.000000 1 a.go:1] x", near=january - 20 * SECOND).wall_ns
+    later = parse_log_line("I0101 00:00:10.000000 1 a.go:1] x", reference_ns=january - 20 * SECOND).wall_ns
     assert later == january
 
 
 @given(st.text(max_size=300), st.integers(-(2**62), 2**62))
 def test_any_line_is_read(line: str, near: int) -> None:
     """Whatever a member writes, reading it ends, and gives a line."""
-    told = read_line(line, near=near)
+    told = parse_log_line(line, reference_ns=near)
     assert told.wall_ns is None or isinstance(told.wall_ns, int)
 
 
@@ -95,25 +95,25 @@ def test_an_instant_comes_back_in_any_zone(second: int, ms: int, zone: int) -> N
 
     at = datetime.fromtimestamp(second, tz=UTC) + timedelta(milliseconds=ms)
     text = at.astimezone(timezone(timedelta(hours=zone))).isoformat(timespec="milliseconds")
-    assert read_line(f"{text} x", near=0).wall_ns == second * SECOND + ms * 10**6
+    assert parse_log_line(f"{text} x", reference_ns=0).wall_ns == second * SECOND + ms * 10**6
 
 
 @given(st.binary(max_size=600))
 def test_any_bytes_are_a_log(data: bytes) -> None:
     """Every line has a text, and its time or none."""
-    log = member_log(data, CLOCK)
+    log = parse_member_log(data, CLOCK)
     assert log.binary or all(len(line.text) <= 320 for line in log.lines)
 
 
 def test_lines_are_placed_on_the_clock_of_the_run() -> None:
     """Six seconds of wall time after the run began is six seconds after its first event."""
-    log = member_log(b"2026-11-25T17:20:06Z up\n", CLOCK)
+    log = parse_member_log(b"2026-11-25T17:20:06Z up\n", CLOCK)
     assert [line.at for line in log.lines] == [506 * SECOND]
 
 
 def test_a_line_without_a_stamp_belongs_to_the_one_before() -> None:
     """A trace of several lines stays together; what comes before any stamp is not placed."""
-    log = member_log(b"banner\n2026-11-25T17:20:06Z ERROR broke\n  at a.go:1\n  at b.go:2\n", CLOCK)
+    log = parse_member_log(b"banner\n2026-11-25T17:20:06Z ERROR broke\n  at a.go:1\n  at b.go:2\n", CLOCK)
     assert [(line.at, line.text) for line in log.lines] == [
         (None, "banner"),
         (506 * SECOND, "ERROR broke\n  at a.go:1\n  at b.go:2"),
@@ -126,17 +126,17 @@ def test_stamps_without_a_zone_are_put_where_the_run_was(hours: float) -> None:
     from datetime import UTC, datetime, timedelta  # noqa: PLC0415  # only here
 
     at = datetime.fromtimestamp(WALL // SECOND, tz=UTC) + timedelta(hours=hours)
-    log = member_log(f"7:M {at.day} {at:%b} {at.year} {at:%H:%M:%S}.000 * up\n".encode(), CLOCK)
+    log = parse_member_log(f"7:M {at.day} {at:%b} {at.year} {at:%H:%M:%S}.000 * up\n".encode(), CLOCK)
     assert [line.at for line in log.lines] == [506 * SECOND]
-    assert log.moved == hours * HOUR
+    assert log.zone_offset == hours * HOUR
 
 
 def test_stamps_of_another_day_are_not_moved() -> None:
     """Where no zone brings them into the run, they are told as they stand."""
-    log = member_log(b"7:M 01 Nov 2026 17:20:06.000 * up\n", CLOCK)
-    assert log.moved == 0
+    log = parse_member_log(b"7:M 01 Nov 2026 17:20:06.000 * up\n", CLOCK)
+    assert log.zone_offset == 0
 
 
 def test_what_is_no_text_is_not_shown() -> None:
     """A core dump in place of a log is not read as lines."""
-    assert member_log(b"\x7fELF" + b"\0" * 5000, CLOCK).binary
+    assert parse_member_log(b"\x7fELF" + b"\0" * 5000, CLOCK).binary

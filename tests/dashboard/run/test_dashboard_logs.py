@@ -18,19 +18,19 @@ from log_builder import logged
 from test_dashboard_xss import CORPUS, Shape
 
 from meshkit_chaos.clock import ManualClock
-from meshkit_chaos.dashboard.export import evidence_files, export
-from meshkit_chaos.dashboard.run.log_lanes import MAX_LANES, Lane, lanes
-from meshkit_chaos.dashboard.run.member_logs import _from_nearest
-from meshkit_chaos.dashboard.shared.downloads import download
+from meshkit_chaos.dashboard.data_sources import DashboardSettings, DataSources
+from meshkit_chaos.dashboard.run.log_volume_chart import MAX_LANES, Lane, draw_log_lanes
+from meshkit_chaos.dashboard.run.member_logs import _distance_to_fault
+from meshkit_chaos.dashboard.shared.downloads import load_download
 from meshkit_chaos.dashboard.site import Site
-from meshkit_chaos.dashboard.sources import DashboardSettings, Sources
-from meshkit_chaos.history.index import History
-from meshkit_chaos.history.logs import read_logs, unpack_logs
-from meshkit_chaos.history.model import Ask
-from meshkit_chaos.history.overview import Overview
-from meshkit_chaos.history.unpacked import results_of
-from meshkit_chaos.report.axis import TimeAxis
-from meshkit_chaos.slo.codec import encode
+from meshkit_chaos.dashboard.static_export import collect_evidence_files, export_site
+from meshkit_chaos.history.bundle_extraction import open_stored_results
+from meshkit_chaos.history.data_model import ResultQuery
+from meshkit_chaos.history.member_logs import read_logs, unpack_logs
+from meshkit_chaos.history.overview_reader import DatabaseOverview
+from meshkit_chaos.history.repository import History
+from meshkit_chaos.json_codec import encode
+from meshkit_chaos.report.chart_axes import TimeAxis
 
 LARGEST = 300_000
 QUARTER = 10**9 // 4
@@ -49,18 +49,18 @@ def pages(folder: Path, files: Mapping[str, bytes] | None, *, served: bool = Fal
 
 def site(history: History, *, served: bool = False, files: bool = False) -> Site:
     return Site(
-        Sources(
-            reader=Overview(history.database),
+        DataSources(
+            reader=DatabaseOverview(history.database),
             settings=DashboardSettings(project="mesh", served=served, files=files),
             clock=ManualClock(wall_ns=NOW),
-            evidence=lambda invocation: results_of(history.database, history.store, invocation),
+            evidence=lambda invocation: open_stored_results(history.database, history.store, invocation),
             logs=lambda invocation: read_logs(history.database, history.store, invocation),
         )
     )
 
 
 def run_page(site: Site, history: History) -> str:
-    (run,) = (run.run for one in history.results(Ask(invalidated=True)) for run in one.runs)
+    (run,) = (run.run for one in history.results(ResultQuery(invalidated=True)) for run in one.runs)
     return site.page(f"run/{run}.html") or ""
 
 
@@ -163,13 +163,13 @@ def test_logs_can_be_taken_along(tmp_path: Path) -> None:
     """The file that a server gives is what the history keeps; where there is none, nothing is given."""
     with pages(tmp_path, {"a/a.log": line(1, "x")}) as (_, history):
         (invocation,) = history.bundles()
-        found = download(history.database, history.store, f"{invocation}/logs.tar.gz")
+        found = load_download(history.database, history.store, f"{invocation}/logs.tar.gz")
         assert found is not None
         (name,) = (name for name in history.store.names() if name.startswith("logs/"))
         assert list(unpack_logs(name, found.data).data.values()) == [line(1, "x")]
         history.add(written(variant(evidence_of(), 7), tmp_path / "other"))
         (other,) = history.bundles().keys() - {invocation}
-        assert download(history.database, history.store, f"{other}/logs.tar.gz") is None
+        assert load_download(history.database, history.store, f"{other}/logs.tar.gz") is None
 
 
 def test_an_export_can_hold_its_evidence(tmp_path: Path) -> None:
@@ -177,14 +177,16 @@ def test_an_export_can_hold_its_evidence(tmp_path: Path) -> None:
     with pages(tmp_path, {"a/a.log": line(1, "x")}) as (_, history):
         history.add(written(variant(evidence_of(), 7), tmp_path / "newer"))
         newer, older = (one.invocation for one in history.invocations())
-        get = partial(download, history.database, history.store)
-        assert [path for path, _ in evidence_files(Overview(history.database), get, drawn=1)] == [f"evidence/{newer}.tar.gz"]
-        every = dict(evidence_files(Overview(history.database), get, drawn=9))
+        get = partial(load_download, history.database, history.store)
+        assert [path for path, _ in collect_evidence_files(DatabaseOverview(history.database), get, max_runs=1)] == [
+            f"evidence/{newer}.tar.gz"
+        ]
+        every = dict(collect_evidence_files(DatabaseOverview(history.database), get, max_runs=9))
         assert sorted(every) == sorted(
             [f"evidence/{newer}.tar.gz", f"evidence/{older}.tar.gz", f"evidence/{older}/logs.tar.gz"]
         )
         made, silent = site(history, files=True), lambda count: None  # nobody watches
-        export(made, tmp_path / "site", progress=silent, more=every.items())
+        export_site(made, tmp_path / "site", progress=silent, extra_files=every.items())
         linked = {
             (page.parent / link).resolve().relative_to(tmp_path / "site").as_posix()
             for page in (tmp_path / "site/run").glob("*.html")
@@ -192,7 +194,7 @@ def test_an_export_can_hold_its_evidence(tmp_path: Path) -> None:
         }
         assert linked == every.keys()
         assert all((tmp_path / "site" / path).read_bytes() == data for path, data in every.items())
-        export(site(history), tmp_path / "site", progress=silent)
+        export_site(site(history), tmp_path / "site", progress=silent)
         assert not list((tmp_path / "site").rglob("*.tar.gz"))
 
 
@@ -218,7 +220,9 @@ def test_of_very_many_members_the_worst_have_lanes() -> None:
     """A drawing stays a drawing: those with most errors are in it, and how many are not is told."""
     axis = TimeAxis(start=0, end=10**10, zero=0)
     quiet = [Lane(member=f"quiet-{number}", lines=((10**9, "info"),)) for number in range(100)]
-    drawn = str(lanes([*quiet, Lane(member="loud", lines=((10**9, "error"), (2 * 10**9, "warning")))], axis=axis, windows=()))
+    drawn = str(
+        draw_log_lanes([*quiet, Lane(member="loud", lines=((10**9, "error"), (2 * 10**9, "warning")))], axis=axis, windows=())
+    )
     assert "loud · 2 lines, 1 error, 1 warning" in drawn
     assert f"{101 - MAX_LANES} more members are not shown" in drawn
     assert "◆" in drawn
@@ -227,7 +231,7 @@ def test_of_very_many_members_the_worst_have_lanes() -> None:
 
 def test_a_lane_without_lines_is_drawn_empty() -> None:
     """A member that said nothing is there and says so."""
-    drawn = str(lanes([Lane(member="a", lines=())], axis=TimeAxis(start=0, end=1, zero=0), windows=()))
+    drawn = str(draw_log_lanes([Lane(member="a", lines=())], axis=TimeAxis(start=0, end=1, zero=0), windows=()))
     assert "a · 0 lines" in drawn
 
 
@@ -237,4 +241,4 @@ def test_the_nearest_instant_is_found_without_looking_at_all(quarter: int, insta
     at, every = quarter * QUARTER, sorted(one * QUARTER for one in instants)
     after = [at - one for one in every]
     near = any(-4 * QUARTER <= one <= 20 * QUARTER for one in after)
-    assert _from_nearest(at, every) == (min(map(abs, after), default=0), near)
+    assert _distance_to_fault(at, every) == (min(map(abs, after), default=0), near)

@@ -8,13 +8,13 @@ from collections.abc import Sequence
 from gate_worlds import NOW, SECOND, history, one_run, policy, result
 
 from meshkit_chaos.clock import ManualClock
-from meshkit_chaos.dashboard.scenario.gate_power import gate_power
-from meshkit_chaos.dashboard.scenario.result_rows import repeats, result_rows
+from meshkit_chaos.dashboard.data_sources import DashboardSettings, DataSources
+from meshkit_chaos.dashboard.scenario.gate_power import estimate_gate_power
+from meshkit_chaos.dashboard.scenario.result_rows import build_result_rows, describe_repeats
 from meshkit_chaos.dashboard.shared import paths
-from meshkit_chaos.dashboard.shared.branches import by_branch
+from meshkit_chaos.dashboard.shared.branches import group_by_branch
 from meshkit_chaos.dashboard.site import Site
-from meshkit_chaos.dashboard.sources import DashboardSettings, Sources
-from meshkit_chaos.history.model import PastScenario
+from meshkit_chaos.history.data_model import PastScenario
 from meshkit_chaos.judge.verdict import VerdictName
 
 MAIN = {"version": "1.1", "branch": "main"}
@@ -55,8 +55,8 @@ def text_of(results: Sequence[PastScenario]) -> str:
 
 
 def html_of(results: Sequence[PastScenario]) -> str:
-    made_of = Sources(reader=history(*results), settings=DashboardSettings(project="mesh"), clock=ManualClock(wall_ns=NOW))
-    return Site(made_of).page(paths.scenario("leader-killed")) or ""
+    made_of = DataSources(reader=history(*results), settings=DashboardSettings(project="mesh"), clock=ManualClock(wall_ns=NOW))
+    return Site(made_of).page(paths.scenario_page("leader-killed")) or ""
 
 
 def test_a_release_branch_that_always_fails_makes_no_main_that_fails_half_the_time() -> None:
@@ -105,8 +105,11 @@ def test_results_that_name_no_branch_are_one_of_their_own() -> None:
 def test_the_page_is_about_the_branch_with_the_most_evidence() -> None:
     """Runs that neither passed nor failed, and those that people set aside, give a branch no weight; then the newest leads."""
     unsure = nights(RELEASE, 20, verdict="inconclusive", hour=12)
-    assert [one.words for one in by_branch(merged(nights(MAIN, 5), unsure))] == ["main", "release/1.0"]
-    assert [one.words for one in by_branch(merged(nights(MAIN, 5), nights(RELEASE, 5, hour=-1)))] == ["release/1.0", "main"]
+    assert [one.words for one in group_by_branch(merged(nights(MAIN, 5), unsure))] == ["main", "release/1.0"]
+    assert [one.words for one in group_by_branch(merged(nights(MAIN, 5), nights(RELEASE, 5, hour=-1)))] == [
+        "release/1.0",
+        "main",
+    ]
 
 
 def test_times_and_releases_are_of_that_branch_and_the_others_have_rows_of_their_own() -> None:
@@ -131,7 +134,7 @@ def test_no_lasting_change_is_said_of_one_branch() -> None:
 def test_what_repeating_told_is_of_that_branch() -> None:
     """Results of several runs on another branch are not counted in."""
     said = text_of(merged(nights(MAIN, 5, runs=2), nights(RELEASE, 3, runs=3, hour=12)))
-    assert repeats(nights(MAIN, 5, runs=2)) in said
+    assert describe_repeats(nights(MAIN, 5, runs=2)) in said
     assert "5 results had repeats, 10 runs in total" in said
 
 
@@ -143,9 +146,9 @@ def test_what_the_gate_sees_is_asked_of_the_newest_build_of_that_branch(golden) 
         "pass", hours=2, invocation="three", subject=own[0].subject, runs=tuple(one_run("pass", n) for n in range(3))
     )
     both = merged(own, older, nights(RELEASE, 2, hour=-1.5))
-    (shown, *_) = by_branch(both)
+    (shown, *_) = group_by_branch(both)
     rules = policy(WITH_REGRESSION)
-    found = gate_power(both, "converge-one-leader", policy=rules, now=NOW, newest=shown.results[0], branch=shown.words)
+    found = estimate_gate_power(both, "converge-one-leader", policy=rules, now=NOW, newest=shown.results[0], branch=shown.words)
     assert found.sentence == golden
 
 
@@ -154,14 +157,14 @@ def test_a_failure_is_beside_the_last_pass_of_its_own_branch() -> None:
     failed = nights(MAIN, 1, verdict="fail")
     passed = nights(MAIN, 2)[1:]
     elsewhere = nights(RELEASE, 1, hour=3)
-    (found,) = result_rows(merged(failed, passed, elsewhere), here="scenario/x.html", branch="main")
+    (found,) = build_result_rows(merged(failed, passed, elsewhere), here="scenario/x.html", branch="main")
     assert found.rows[0].beside.endswith("before=run:m1x0&after=run:m0x0")
 
 
 def test_results_of_another_branch_say_so(golden) -> None:
     """In the list of all results those of another branch name it, and so does a fold that holds some."""
     both = merged(nights(MAIN, 6), nights(RELEASE, 2, hour=12))
-    (found,) = result_rows(both, here="scenario/x.html", branch="main")
+    (found,) = build_result_rows(both, here="scenario/x.html", branch="main")
     assert found.folded == golden
     assert {row.branch for row in found.rows} == {"", "release/1.0"}
 
@@ -191,7 +194,7 @@ def test_two_branches_whose_names_look_alike_are_two() -> None:
     long = "feature/" + "x" * 70
     one, other = ({"version": "1", "branch": f"{long}{end}"} for end in "ab")
     both = merged(nights(MAIN, 20), nights(one, 5, hour=1), nights(other, 3, verdict="fail", hour=2))
-    words = [held.words for held in by_branch(both)]
+    words = [held.words for held in group_by_branch(both)]
     assert len(set(words)) == 3
     assert max(map(len, words)) < 70
     page = html_of(both)
@@ -199,8 +202,8 @@ def test_two_branches_whose_names_look_alike_are_two() -> None:
     assert "5 runs" in table
     assert "3 runs" in table
     nameless = merged(nights({"version": "1", "branch": "no branch"}, 3), nights({"version": "1"}, 2, verdict="fail", hour=1))
-    assert len({held.words for held in by_branch(nameless)}) == 2
-    (found,) = result_rows(nameless, here="scenario/x.html", branch=by_branch(nameless)[0].words)
+    assert len({held.words for held in group_by_branch(nameless)}) == 2
+    (found,) = build_result_rows(nameless, here="scenario/x.html", branch=group_by_branch(nameless)[0].words)
     assert [bool(row.branch) for row in found.rows] == [False, True, False, True, False]
 
 

@@ -12,21 +12,26 @@ from gate_worlds import HOUR, NOW, SECOND, history, one_run, overrides, policy, 
 from msgspec import structs
 
 from meshkit_chaos.clock import ManualClock
-from meshkit_chaos.dashboard.changes.blame import blame
-from meshkit_chaos.dashboard.changes.lasting_changes import RunOfResult, lasting_changes, runs_in_order, suspected_builds
-from meshkit_chaos.dashboard.scenario.gate_power import gate_power
-from meshkit_chaos.dashboard.scenario.release_times import release_times
-from meshkit_chaos.dashboard.scenario.result_rows import repeats, result_rows
-from meshkit_chaos.dashboard.scenario.scenario_events import MAX_EVENTS, scenario_events
-from meshkit_chaos.dashboard.scenario.trend import EventMark, TimedRun, timed_runs, trend
+from meshkit_chaos.dashboard.changes.lasting_changes import (
+    RunWithResult,
+    describe_suspects,
+    find_lasting_changes,
+    runs_oldest_first,
+)
+from meshkit_chaos.dashboard.changes.suspect_builds import explain_failure
+from meshkit_chaos.dashboard.data_sources import DashboardSettings, DataSources, GateFiles
+from meshkit_chaos.dashboard.scenario.gate_power import estimate_gate_power
+from meshkit_chaos.dashboard.scenario.release_times import summarize_release_times
+from meshkit_chaos.dashboard.scenario.result_rows import build_result_rows, describe_repeats
+from meshkit_chaos.dashboard.scenario.scenario_events import MAX_EVENTS, collect_scenario_events
+from meshkit_chaos.dashboard.scenario.trend_chart import EventMark, TimedRun, collect_timed_runs, draw_trend_chart
 from meshkit_chaos.dashboard.shared import paths
-from meshkit_chaos.dashboard.shared.wording import compare_link, failure_rate
+from meshkit_chaos.dashboard.shared.display_formats import build_compare_url, format_failure_rate
 from meshkit_chaos.dashboard.site import Site
-from meshkit_chaos.dashboard.sources import DashboardSettings, GateFiles, Sources
-from meshkit_chaos.gate.log import NOTHING, LogEntry, sealed
-from meshkit_chaos.history.model import PastRun, PastScenario
+from meshkit_chaos.gate.audit_log import GENESIS_HASH, LogEntry, seal_entry
+from meshkit_chaos.history.data_model import PastRun, PastScenario
+from meshkit_chaos.json_codec import encode
 from meshkit_chaos.judge.verdict import VerdictName
-from meshkit_chaos.slo.codec import encode
 
 COMPARE = "https://forge/c/{last}...{first}"
 WITH_REGRESSION = b"""version: 1
@@ -54,8 +59,8 @@ def page(results: Sequence[PastScenario], **changes: Any) -> str:
     settings = DashboardSettings(
         project="mesh", compare=COMPARE, policy=changes.pop("rules", None), served=changes.pop("served", False)
     )
-    made_of = Sources(reader=history(*results), settings=settings, clock=ManualClock(wall_ns=NOW), **changes)
-    return Site(made_of).page(paths.scenario("leader-killed")) or ""
+    made_of = DataSources(reader=history(*results), settings=settings, clock=ManualClock(wall_ns=NOW), **changes)
+    return Site(made_of).page(paths.scenario_page("leader-killed")) or ""
 
 
 def text_of(page: str) -> str:
@@ -95,7 +100,7 @@ def test_failures_are_a_change_of_their_own() -> None:
     """A scenario that began to fail without growing slower says how often it fails now and did before, and only that."""
     verdicts = "p" * 30 + "fp" * 10
     results = nights([None if one == "f" else 1.0 for one in verdicts], verdicts=verdicts)
-    found = lasting_changes(runs_in_order(results)).shifts
+    found = find_lasting_changes(runs_oldest_first(results)).shifts
     assert [one.kind for one in found] == ["failures"]
     assert "has failed 10 in 20" in found[0].sentence
     assert "previously 0 in 30" in found[0].sentence
@@ -105,25 +110,25 @@ def test_several_builds_are_suspected_where_the_place_is_open() -> None:
     """Where the last good and the first bad run lie apart, all builds between them are named."""
     verdicts = "p" * 40 + "pfpfffpfffpffffpfffff"
     results = nights([1.0] * len(verdicts), verdicts=verdicts)
-    (found,) = lasting_changes(runs_in_order(results), compare=COMPARE).shifts
+    (found,) = find_lasting_changes(runs_oldest_first(results), compare=COMPARE).shifts
     assert len(found.builds) > 1
-    assert "one of" in suspected_builds(found)
+    assert "one of" in describe_suspects(found)
     assert found.compare.startswith("https://forge/c/")
 
 
 def test_a_creep_is_one_sentence_without_a_culprit(golden) -> None:
     """Many small steps in one direction are told as one creep, and no single build is blamed for it."""
-    found = lasting_changes(runs_in_order(nights([1.0, 1.02] * 25 + [1.04**night for night in range(40)]))).shifts
+    found = find_lasting_changes(runs_oldest_first(nights([1.0, 1.02] * 25 + [1.04**night for night in range(40)]))).shifts
     assert len(found) == 1
     assert found[0].sentence == golden
-    assert suspected_builds(found[0]) == golden
+    assert describe_suspects(found[0]) == golden
 
 
 def test_a_change_that_is_no_news_is_not_told() -> None:
     """One per cent, however sure, is left out."""
-    assert lasting_changes(runs_in_order(nights([1.0] * 30 + [1.26] * 30))).shifts
+    assert find_lasting_changes(runs_oldest_first(nights([1.0] * 30 + [1.26] * 30))).shifts
     results = nights([100.0] * 30 + [101.0] * 30)
-    assert not lasting_changes(runs_in_order(results)).shifts
+    assert not find_lasting_changes(runs_oldest_first(results)).shifts
 
 
 def test_runs_that_people_set_aside_make_no_change() -> None:
@@ -133,7 +138,7 @@ def test_runs_that_people_set_aside_make_no_change() -> None:
         for hours in range(2, 22)
     ]
     results = [*slow, *nights([1.0] * 30)]
-    assert not lasting_changes(runs_in_order(results)).shifts
+    assert not find_lasting_changes(runs_oldest_first(results)).shifts
     assert page(results).count(" aside") >= 20
 
 
@@ -143,7 +148,7 @@ def test_runs_that_people_set_aside_make_no_change() -> None:
 )
 def test_a_compare_link_needs_two_plain_commits_and_a_web_address(template: str, last: str, first: str) -> None:
     """Anything else makes no link."""
-    assert compare_link(template, last, first) == ""
+    assert build_compare_url(template, last, first) == ""
 
 
 def test_a_run_without_a_time_stands_on_the_drawing_with_its_sign() -> None:
@@ -152,7 +157,7 @@ def test_a_run_without_a_time_stands_on_the_drawing_with_its_sign() -> None:
         TimedRun(run="a", at=NOW, lo=None, hi=None, limit=None, verdict="inconclusive", href="run/a.html"),
         TimedRun(run="b", at=NOW, lo=SECOND, hi=None, limit=SECOND, verdict="fail", href=""),
     )
-    drawn = str(trend(times, label="x"))
+    drawn = str(draw_trend_chart(times, label="x"))
     assert "#sign-inconclusive" in drawn
     assert "#sign-fail" in drawn
     assert "no time was measured" in drawn
@@ -163,10 +168,10 @@ def test_a_run_without_a_time_stands_on_the_drawing_with_its_sign() -> None:
 def test_drawings_of_nothing_one_and_thousands() -> None:
     """However many runs there are, a drawing is made and says how many it shows."""
     one = TimedRun(run="r", at=NOW, lo=SECOND, hi=2 * SECOND, limit=None, verdict="pass", href="")
-    assert "no time was measured" in str(trend((), label="x"))
-    assert "1 runs" in str(trend((one,), label="x"))
-    assert "3000 runs" in str(trend((one,) * 3000, label="x"))
-    assert release_times(()) == ()
+    assert "no time was measured" in str(draw_trend_chart((), label="x"))
+    assert "1 runs" in str(draw_trend_chart((one,), label="x"))
+    assert "3000 runs" in str(draw_trend_chart((one,) * 3000, label="x"))
+    assert summarize_release_times(()) == ()
 
 
 def test_many_repeats_of_many_nights_stay_a_page() -> None:
@@ -197,7 +202,7 @@ def test_releases_are_told_apart_on_the_time_line_and_below_it() -> None:
 )
 def test_a_rate_is_told_with_its_interval(failures: int, runs: int, told: str) -> None:
     """So many in so many, and between which rates the truth lies with 95 % confidence."""
-    assert failure_rate(failures, runs) == told
+    assert format_failure_rate(failures, runs) == told
 
 
 def test_a_folded_stretch_hides_nothing_but_plain_passes(golden) -> None:
@@ -210,20 +215,20 @@ def test_a_folded_stretch_hides_nothing_but_plain_passes(golden) -> None:
         result("pass", hours=10, invocation="E"),
         *[result("pass", hours=hours, invocation=f"F{hours}") for hours in range(11, 14)],
     ]
-    found = result_rows(results, here="scenario/x.html")
+    found = build_result_rows(results, here="scenario/x.html")
     assert [(one.folded, len(one.rows)) for one in found] == [
         ("6 passes, 2026-11-25 to 2026-11-25", 6),
         ("", 3),
         ("4 passes, 2026-11-24 to 2026-11-24", 4),
     ]
     assert sum(len(one.rows) for one in found) == len(results)
-    assert repeats(results) == golden
+    assert describe_repeats(results) == golden
 
 
 def test_of_many_runs_those_that_did_not_pass_are_linked() -> None:
     """A failed run among twenty has its link, whatever its number."""
     runs = tuple(one_run("fail" if number == 17 else "pass", number) for number in range(1, 21))
-    (found,) = result_rows([result("pass", runs=runs, flaky=True)], here="scenario/x.html")
+    (found,) = build_result_rows([result("pass", runs=runs, flaky=True)], here="scenario/x.html")
     assert [run.number for run in found.rows[0].runs] == [1, 2, 3, 17]
     assert found.rows[0].further == 16
 
@@ -253,7 +258,7 @@ overrides:
 
 def decision(at: int, code: str, seq: int) -> LogEntry:
     body = {"items": [{"scenario": "leader-killed", "code": code, "mode": "blocking", "sentence": f"it is {code}"}]}
-    return sealed(LogEntry(seq=seq, at=at, kind="decision", body=body, before=NOTHING))
+    return seal_entry(LogEntry(seq=seq, at=at, kind="decision", body=body, before=GENESIS_HASH))
 
 
 def test_overrides_and_decisions_stand_on_the_time_line() -> None:
@@ -272,26 +277,28 @@ def test_only_what_the_gate_said_anew_is_told() -> None:
     """Thirty equal decisions are one line, and a gate that was always open none."""
     codes = ["passed"] * 5 + ["failed"] * 30 + ["passed"] * 5
     entries = [decision(NOW + number, code, number) for number, code in enumerate(codes)]
-    found = scenario_events("leader-killed", deliveries=(), overrides=(), entries=entries)
+    found = collect_scenario_events("leader-killed", deliveries=(), overrides=(), entries=entries)
     assert [(one.number, one.title) for one in found] == [(2, "passed"), (1, "failed")]
-    assert scenario_events("another", deliveries=(), overrides=(), entries=entries) == ()
+    assert collect_scenario_events("another", deliveries=(), overrides=(), entries=entries) == ()
     flapping = [decision(NOW + number, "passed" if number % 2 else "failed", number) for number in range(200)]
-    assert len(scenario_events("leader-killed", deliveries=(), overrides=(), entries=flapping)) == MAX_EVENTS
+    assert len(collect_scenario_events("leader-killed", deliveries=(), overrides=(), entries=flapping)) == MAX_EVENTS
 
 
 def test_a_log_of_nonsense_tells_nothing() -> None:
     """Whatever stands in a decision's body, no line is made of what is no item."""
     for items in (None, "text", [1, None, "x"], {"scenario": "leader-killed"}):
-        entry = LogEntry(seq=0, at=NOW, kind="decision", body=json.loads(json.dumps({"items": items})), before=NOTHING)
-        assert scenario_events("leader-killed", deliveries=(), overrides=(), entries=[entry]) == ()
+        entry = LogEntry(seq=0, at=NOW, kind="decision", body=json.loads(json.dumps({"items": items})), before=GENESIS_HASH)
+        assert collect_scenario_events("leader-killed", deliveries=(), overrides=(), entries=[entry]) == ()
 
 
 def test_near_happenings_are_one_number_that_tells_all() -> None:
     """Numbers that would cover each other are one with a plus, whose words hold them all."""
-    times = timed_runs(
-        [RunOfResult(one, one.runs[0]) for one in STEP[::-1]], "converge-one-leader", href={}, builds={}, releases={}
+    times = collect_timed_runs(
+        [RunWithResult(one, one.runs[0]) for one in STEP[::-1]], "converge-one-leader", href={}, builds={}, releases={}
     )
-    drawn = str(trend(times, label="x", beside=[EventMark(at=NOW, number=number, words=f"w{number}") for number in (1, 2)]))
+    drawn = str(
+        draw_trend_chart(times, label="x", events=[EventMark(at=NOW, number=number, words=f"w{number}") for number in (1, 2)])
+    )
     assert drawn.count('class="happened"') == 1
     assert "w1; w2" in drawn
     assert ">1+<" in drawn
@@ -299,7 +306,9 @@ def test_near_happenings_are_one_number_that_tells_all() -> None:
 
 def test_what_the_gate_can_see_is_said_with_its_own_numbers(golden) -> None:
     """One run against fifteen of a release cannot show a doubling; the page says how many would."""
-    found = gate_power(nights([1.0, 1.1, 1.2, 1.3] * 10), "converge-one-leader", policy=policy(WITH_REGRESSION), now=NOW)
+    found = estimate_gate_power(
+        nights([1.0, 1.1, 1.2, 1.3] * 10), "converge-one-leader", policy=policy(WITH_REGRESSION), now=NOW
+    )
     assert found.sentence == golden
     doubling = found.regressions[1]
     assert re.search(
@@ -311,9 +320,9 @@ def test_what_the_gate_can_see_is_said_with_its_own_numbers(golden) -> None:
 def test_where_nothing_is_compared_the_page_says_why(golden) -> None:
     """Without a policy, without a comparison in it, or without enough earlier runs nothing is claimed to be seen."""
     results = nights([1.0] * 3)
-    assert gate_power(results, "converge-one-leader", policy=None, now=NOW).sentence == golden
-    assert gate_power(results, "converge-one-leader", policy=policy(), now=NOW).sentence == golden
-    few = gate_power(results, "converge-one-leader", policy=policy(WITH_REGRESSION), now=NOW)
+    assert estimate_gate_power(results, "converge-one-leader", policy=None, now=NOW).sentence == golden
+    assert estimate_gate_power(results, "converge-one-leader", policy=policy(), now=NOW).sentence == golden
+    few = estimate_gate_power(results, "converge-one-leader", policy=policy(WITH_REGRESSION), now=NOW)
     assert few.sentence == golden
     assert not few.regressions
 
@@ -332,7 +341,7 @@ def test_what_lies_between_is_of_one_branch() -> None:
     held = nights([1.0, 1.1, 1.2] * 10 + [2.2, 2.3] * 5)
     elsewhere = {"version": "0.9", "commit": "01daaaa", "branch": "release/0.9"}
     between = result("pass", hours=24 * 10 + 12, invocation="O", subject=elsewhere, runs=(one_run("pass", prefix="O"),))
-    (found,) = lasting_changes(runs_in_order([*held[:10], between, *held[10:]]), compare=COMPARE).shifts
+    (found,) = find_lasting_changes(runs_oldest_first([*held[:10], between, *held[10:]]), compare=COMPARE).shifts
     assert found.compare == "https://forge/c/c029aaaa...c030aaaa"
     assert found.sentence.endswith(", on main")
     assert "01daaaa" not in found.where
@@ -354,19 +363,19 @@ def test_a_branch_that_begins_to_be_tested_is_no_change(golden) -> None:
         for night in range(20)
     ]
     both = sorted([*held, *slow], key=lambda one: -one.at)
-    assert lasting_changes(runs_in_order(both)).shifts == ()
-    assert lasting_changes(runs_in_order(both)).quiet == golden
+    assert find_lasting_changes(runs_oldest_first(both)).shifts == ()
+    assert find_lasting_changes(runs_oldest_first(both)).quiet == golden
 
 
 def test_two_pages_blame_the_same_builds_for_one_failure() -> None:
     """Where a lucky pass stands between failures, the change that the runs show stands first on both; the streak is beside."""
     results = nights([1.0] * 40, verdicts="p" * 25 + "ffpffpfffpfpfpf")
     told = page(results)
-    made_of = Sources(
+    made_of = DataSources(
         reader=history(*results), settings=DashboardSettings(project="mesh", compare=COMPARE), clock=ManualClock(wall_ns=NOW)
     )
     first = Site(made_of).page(paths.READINESS) or ""
-    whom = blame(results, branch="main", compare=COMPARE)
+    whom = explain_failure(results, branch="main", compare=COMPARE)
     assert whom is not None
     assert "c025" in whom.suspicion
     for text in (text_of(told), text_of(first)):
@@ -378,7 +387,7 @@ def test_two_pages_blame_the_same_builds_for_one_failure() -> None:
 def test_without_a_change_the_last_pass_and_the_first_failure_are_named() -> None:
     """Few nights show no change; then what lies between the two is all that can be said, and both pages say it."""
     results = nights([1.0] * 4, verdicts="pppf")
-    assert blame(results, branch="main") is None
+    assert explain_failure(results, branch="main") is None
     assert "last good 1.1 c002aaa" in text_of(page(results))
 
 
@@ -399,12 +408,12 @@ def spread_out(results: Sequence[PastScenario], window: int = 10 * SECOND) -> li
 def test_the_first_nights_that_strike_at_other_moments_are_not_blamed(golden) -> None:
     """Twice as slow, and failing, since strikes are spread: the moments are new, not the build. From there on it is as ever."""
     held = nights([1.0, 1.1, 1.2] * 10 + [2.5, 6.0, 2.4] * 5, verdicts="p" * 30 + "pfp" * 5)
-    assert lasting_changes(runs_in_order(held)).shifts
-    found = lasting_changes(runs_in_order([*spread_out(held[:15]), *held[15:]]))
+    assert find_lasting_changes(runs_oldest_first(held)).shifts
+    found = find_lasting_changes(runs_oldest_first([*spread_out(held[:15]), *held[15:]]))
     assert found.shifts == ()
     assert found.quiet == golden
     later = nights([1.0, 1.1, 1.2] * 10 + [2.5, 3.0, 2.4] * 5)
-    assert lasting_changes(runs_in_order([*spread_out(later[:30]), *later[30:]])).shifts
+    assert find_lasting_changes(runs_oldest_first([*spread_out(later[:30]), *later[30:]])).shifts
 
 
 def with_faults(results: Sequence[PastScenario]) -> list[PastScenario]:
@@ -425,7 +434,7 @@ def test_the_page_says_what_nights_with_few_strikes_cannot_see() -> None:
     assert "With 11 injections, it would be caught in 95 %" in said
     often = nights([1.0, 1.1, 1.2] * 10, runs=11)
     for enough in (held, spread_out(with_faults(often))):
-        assert lasting_changes(runs_in_order(enough)).unseen == ""
+        assert find_lasting_changes(runs_oldest_first(enough)).unseen == ""
 
 
 def test_times_are_drawn_by_the_moment_of_the_strike() -> None:

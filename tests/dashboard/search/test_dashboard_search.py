@@ -8,22 +8,22 @@ import pytest
 from gate_worlds import NOW, history, one_run, overrides, result
 
 from meshkit_chaos.clock import ManualClock
-from meshkit_chaos.dashboard.search.entries import MAX_ANSWERS, VISIBLE
-from meshkit_chaos.dashboard.search.page import search_page
+from meshkit_chaos.dashboard.data_sources import DashboardSettings, DataSources, GateFiles
+from meshkit_chaos.dashboard.search.entries import MAX_MATCHES, VISIBLE_ENTRIES
+from meshkit_chaos.dashboard.search.page import build_search_page
 from meshkit_chaos.dashboard.shared import paths
 from meshkit_chaos.dashboard.site import Site
-from meshkit_chaos.dashboard.sources import DashboardSettings, GateFiles, Sources
-from meshkit_chaos.deliver.action import Action, Delivery, Receipt
-from meshkit_chaos.deliver.message import Message
-from meshkit_chaos.gate.log import NOTHING, LogEntry, sealed
+from meshkit_chaos.gate.audit_log import GENESIS_HASH, LogEntry, seal_entry
 from meshkit_chaos.gate.overrides import Overrides
-from meshkit_chaos.history.memory import MemoryHistory
-from meshkit_chaos.history.model import PastScenario
-from meshkit_chaos.slo.codec import encode
+from meshkit_chaos.history.data_model import PastScenario
+from meshkit_chaos.history.in_memory import MemoryHistory
+from meshkit_chaos.json_codec import encode
+from meshkit_chaos.notify.delivery_types import Delivery, NotifyAction, Receipt
+from meshkit_chaos.notify.message_content import Message
 
 
 def told(url: str = "https://forge/issues/7") -> Delivery:
-    action = Action(
+    action = NotifyAction(
         key="k",
         channel="tracker",
         thread="t",
@@ -38,7 +38,7 @@ def told(url: str = "https://forge/issues/7") -> Delivery:
 def site(held: MemoryHistory, *, served: bool = False) -> Site:
     settings = DashboardSettings(project="mesh", served=served)
     return Site(
-        Sources(reader=held, settings=settings, clock=ManualClock(wall_ns=NOW), deliveries=lambda count: (told(),)[:count])
+        DataSources(reader=held, settings=settings, clock=ManualClock(wall_ns=NOW), deliveries=lambda count: (told(),)[:count])
     )
 
 
@@ -111,20 +111,20 @@ def test_thousands_of_scenarios_fit_on_a_page_and_the_rest_is_counted() -> None:
 
 def test_an_answer_is_bounded() -> None:
     """A word that everything has gives so many of a kind, and counts the others."""
-    known: list[PastScenario] = [result("pass", scenario=f"s{number}") for number in range(MAX_ANSWERS + 5)]
-    group = search_page(known, (), (), (), question="about", here=paths.SEARCH).groups[0]
-    assert (len(group.entries), group.left) == (MAX_ANSWERS, 5)
+    known: list[PastScenario] = [result("pass", scenario=f"s{number}") for number in range(MAX_MATCHES + 5)]
+    group = build_search_page(known, (), (), (), query="about", here=paths.SEARCH).groups[0]
+    assert (len(group.entries), group.left) == (MAX_MATCHES, 5)
 
 
 def test_a_ticket_that_is_no_web_page_leads_to_the_deliveries() -> None:
     """A link from a server is followed only where it is http."""
-    page = search_page((), (), (), (told("javascript:alert(1)"),), question="", here=paths.SEARCH)
+    page = build_search_page((), (), (), (told("javascript:alert(1)"),), query="", here=paths.SEARCH)
     assert [one.href for group in page.groups for one in group.entries] == ["deliveries.html"]
 
 
 def test_an_empty_history_says_what_to_do() -> None:
     """There is nothing to find, and the page names the command that changes that."""
-    held = Site(Sources(reader=MemoryHistory(), settings=DashboardSettings(project="mesh"), clock=ManualClock(wall_ns=NOW)))
+    held = Site(DataSources(reader=MemoryHistory(), settings=DashboardSettings(project="mesh"), clock=ManualClock(wall_ns=NOW)))
     assert "history import" in (held.page(paths.SEARCH) or "")
 
 
@@ -137,9 +137,9 @@ overrides:
 
 def logged(*bodies: tuple[str, dict[str, object]]) -> bytes:
     """A log with a line for each kind and body."""
-    lines, before = [], NOTHING
+    lines, before = [], GENESIS_HASH
     for seq, (kind, body) in enumerate(bodies):
-        entry = sealed(LogEntry(seq=seq, at=NOW, kind=kind, body=body, before=before))
+        entry = seal_entry(LogEntry(seq=seq, at=NOW, kind=kind, body=body, before=before))
         lines.append(encode(entry) + b"\n")
         before = entry.hash
     return b"".join(lines)
@@ -154,7 +154,7 @@ def with_ticket(question: str | None, log: bytes | None = None, accepted: str = 
     """What a search finds where something was accepted; None: the index of an export."""
     files = GateFiles(overrides=lambda: overrides(accepted) if accepted else Overrides(), log=lambda: log)
     settings = DashboardSettings(project="mesh", served=question is not None)
-    made_of = Sources(reader=history(RESULT), settings=settings, clock=ManualClock(wall_ns=NOW), gate_files=files)
+    made_of = DataSources(reader=history(RESULT), settings=settings, clock=ManualClock(wall_ns=NOW), gate_files=files)
     return Site(made_of).page(paths.SEARCH, {"q": question} if question is not None else {}) or ""
 
 
@@ -205,7 +205,7 @@ def test_a_log_that_was_changed_is_not_searched() -> None:
 def test_the_places_that_a_ticket_leads_to_are_there() -> None:
     """The page of the gate has an anchor for each override, and for each line of its log that it lists."""
     files = GateFiles(overrides=lambda: overrides(ACCEPTED), log=lambda: logged(decided(used=True)))
-    made_of = Sources(
+    made_of = DataSources(
         reader=history(RESULT), settings=DashboardSettings(project="m"), clock=ManualClock(wall_ns=NOW), gate_files=files
     )
     page = Site(made_of).page(paths.GATE) or ""
@@ -220,8 +220,8 @@ def test_a_kind_with_many_answers_shows_some_and_opens_the_rest() -> None:
     page = site(history(*many), served=True).page(paths.SEARCH, {"q": "about"}) or ""
     group = page.partition("<h2>scenarios</h2>")[2].partition("</section>")[0]
     shown, _, behind = group.partition("<details data-more>")
-    assert shown.count("<li data-search>") == VISIBLE
+    assert shown.count("<li data-search>") == VISIBLE_ENTRIES
     assert behind.startswith("<summary>28 more</summary>")
     assert behind.count("<li data-search>") == 28
-    one_more = search_page(many[: VISIBLE + 1], (), (), (), question="about", here=paths.SEARCH).groups[0]
+    one_more = build_search_page(many[: VISIBLE_ENTRIES + 1], (), (), (), query="about", here=paths.SEARCH).groups[0]
     assert not one_more.behind

@@ -8,23 +8,23 @@ import pytest
 from gate_worlds import NOW, history, result
 
 from meshkit_chaos.clock import ManualClock
-from meshkit_chaos.dashboard.monitoring.feeds import Feeds
+from meshkit_chaos.dashboard.data_sources import DashboardSettings, DataSources, no_evidence
+from meshkit_chaos.dashboard.monitoring.status_feeds import StatusFeeds
 from meshkit_chaos.dashboard.server.api import (
+    API_ROOT,
     DEFAULT_ITEMS,
     ENDPOINTS,
     MAX_ITEMS,
-    ROOT,
     Api,
     WholeInvocation,
-    answer,
-    openapi_description,
+    build_openapi_document,
+    call_endpoint,
 )
-from meshkit_chaos.dashboard.sources import DashboardSettings, Sources, no_evidence
 from meshkit_chaos.errors import UsageError
-from meshkit_chaos.slo.codec import encode
+from meshkit_chaos.json_codec import encode
 
 SCENARIOS = 250
-PATH = f"{ROOT}/invocations/{{invocation}}"
+PATH = f"{API_ROOT}/invocations/{{invocation}}"
 
 
 def asked(**parameters: str) -> WholeInvocation:
@@ -35,9 +35,9 @@ def asked(**parameters: str) -> WholeInvocation:
             for number in reversed(range(SCENARIOS))
         )
     )
-    sources = Sources(reader=held, settings=DashboardSettings(project="m"), clock=ManualClock(wall_ns=NOW))
+    sources = DataSources(reader=held, settings=DashboardSettings(project="m"), clock=ManualClock(wall_ns=NOW))
     endpoint = next(one for one in ENDPOINTS if one.path == PATH)
-    told = answer(Api(held, Feeds(sources), no_evidence), endpoint, {"invocation": "I1", **parameters})
+    told = call_endpoint(Api(held, StatusFeeds(sources), no_evidence), endpoint, {"invocation": "I1", **parameters})
     assert isinstance(told, WholeInvocation)
     return told
 
@@ -87,7 +87,7 @@ def test_what_is_no_question_is_refused(wrong: dict[str, str]) -> None:
 
 def test_the_description_tells_of_the_parts() -> None:
     """A client that is made from it knows how to go on."""
-    described: dict[str, Any] = openapi_description()
+    described: dict[str, Any] = build_openapi_document()
     names = [one["name"] for one in described["paths"][PATH]["get"]["parameters"]]
     assert names == ["invocation", "limit", "after"]
     assert "more_after" in described["components"]["schemas"]["WholeInvocation"]["properties"]

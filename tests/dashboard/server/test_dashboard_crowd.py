@@ -12,9 +12,9 @@ from history_builder import START, TWO, evidence_of, variant, written
 
 from meshkit_chaos.clock import ManualClock
 from meshkit_chaos.errors import HistoryProblem
-from meshkit_chaos.history.index import History
-from meshkit_chaos.history.model import Ask
-from meshkit_chaos.history.places import open_place
+from meshkit_chaos.history.data_model import ResultQuery
+from meshkit_chaos.history.locations import open_history_at
+from meshkit_chaos.history.repository import History
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(400)]
 READERS = 200
@@ -26,7 +26,7 @@ PATHS = (
 
 
 def one(location: str, tmp_path: Path) -> History:
-    return open_place(location, ManualClock(wall_ns=START), artifacts=str(tmp_path / "artifacts"))
+    return open_history_at(location, ManualClock(wall_ns=START), artifacts=str(tmp_path / "artifacts"))
 
 
 def test_no_reader_meets_an_error_while_others_write(location: str, tmp_path: Path) -> None:
@@ -35,7 +35,7 @@ def test_no_reader_meets_an_error_while_others_write(location: str, tmp_path: Pa
     outs = [written(variant(evidence, number * 90_000), tmp_path / f"out{number}") for number in range(WRITTEN + 1)]
     with one(location, tmp_path) as writer, one(location, tmp_path) as reader:
         writer.add(outs[0])
-        run = writer.results(Ask())[0].runs[0].run
+        run = writer.results(ResultQuery())[0].runs[0].run
         what_if = f"/api/v1/runs/{run}/what-if?objective=converge-one-leader&within=3"
         paths = (*PATHS, f"/run/{run}.html", what_if)
         with serving(reader) as client, ThreadPoolExecutor(READERS + 1) as pool:

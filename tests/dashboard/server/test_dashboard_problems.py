@@ -11,8 +11,8 @@ from dashboard_server import Client, answering
 from gate_worlds import NOW, history, result
 
 from meshkit_chaos.clock import ManualClock
+from meshkit_chaos.dashboard.data_sources import DashboardSettings, DataSources, GateFiles
 from meshkit_chaos.dashboard.site import Site
-from meshkit_chaos.dashboard.sources import DashboardSettings, GateFiles, Sources
 from meshkit_chaos.errors import HistoryProblem
 
 HOSTILE = "<script>alert(1)</script>"
@@ -27,14 +27,14 @@ def unreadable() -> Any:
 @pytest.fixture(scope="module")
 def client() -> Iterator[Client]:
     """A server whose overrides cannot be read, so that readiness cannot be told."""
-    from meshkit_chaos.dashboard.server.app import ServerParts  # noqa: PLC0415  # needs what dashboard_server looks for
+    from meshkit_chaos.dashboard.server.app import ServerComponents  # noqa: PLC0415  # needs what dashboard_server looks for
 
     clock, files = ManualClock(wall_ns=NOW), GateFiles(overrides=unreadable)
     site = Site(
-        Sources(reader=history(result("pass")), settings=DashboardSettings(project="mesh"), clock=clock, gate_files=files)
+        DataSources(reader=history(result("pass")), settings=DashboardSettings(project="mesh"), clock=clock, gate_files=files)
     )
     parts: Any = None
-    with answering(ServerParts(site=site, feeds=parts, api=parts, download=lambda path: None)) as one:
+    with answering(ServerComponents(site=site, feeds=parts, api=parts, download=lambda path: None)) as one:
         yield one
 
 

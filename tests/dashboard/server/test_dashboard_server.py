@@ -17,9 +17,9 @@ from history_builder import TWO, evidence_of, opened, variant, written
 from jsonschema import Draft202012Validator
 
 from meshkit_chaos.errors import HistoryProblem
-from meshkit_chaos.history.bundles import unpack
-from meshkit_chaos.history.index import History
-from meshkit_chaos.history.model import Ask
+from meshkit_chaos.history.data_model import ResultQuery
+from meshkit_chaos.history.evidence_bundles import unpack_bundle
+from meshkit_chaos.history.repository import History
 
 PAGES = ("/", "/grid.html", "/coverage.html", "/compare.html", "/gate.html", "/deliveries.html", "/binaries.html")
 
@@ -55,7 +55,7 @@ def client(held: History, results: Path) -> Iterator[Client]:
 
 def run_of(held: History) -> tuple[str, str]:
     """An invocation and one of its runs, of the scenario that fails."""
-    one = held.results(Ask(scenarios=("too-strict",)))[0]
+    one = held.results(ResultQuery(scenarios=("too-strict",)))[0]
     return one.invocation, one.runs[0].run
 
 
@@ -142,7 +142,7 @@ def test_a_bundle_and_its_documents_can_be_taken_along(client: Client, held: His
     invocation, _ = run_of(held)
     assert f'href="../evidence/{invocation}.tar.gz"' in client.get(f"/invocation/{invocation}.html").text
     bundle = client.get(f"/evidence/{invocation}.tar.gz")
-    assert unpack(held.bundles()[invocation], bundle.body)
+    assert unpack_bundle(held.bundles()[invocation], bundle.body)
     document = client.get(f"/evidence/{invocation}/report.html")
     assert document.body == b"<script>alert(1)</script>"
     for answer in (bundle, document):
@@ -218,7 +218,7 @@ def test_what_if_judges_again_and_keeps_nothing(client: Client, held: History) -
 
 
 def everything_on_disk(held: History) -> tuple[object, ...]:
-    return held.results(Ask(invalidated=True)), held.bundles()
+    return held.results(ResultQuery(invalidated=True)), held.bundles()
 
 
 def test_the_history_is_open_for_reading_only(client: Client, held: History) -> None:
@@ -266,14 +266,14 @@ def test_a_run_goes_on_and_ends(held: History, tmp_path: Path) -> None:
     half = len(whole) // 2
     journal.write_bytes(whole[:half])
     watch = RunWatcher(tmp_path, SystemClock())
-    first = watch.look()
+    first = watch.read_load()
     assert [run.scenario for run in first.runs] == ["leader-killed"]
-    assert watch.look().lines == ()
+    assert watch.read_load().lines == ()
     journal.write_bytes(whole)
-    last = watch.look()
+    last = watch.read_load()
     assert last.runs == ()
     assert [*first.lines, *last.lines] == JournalFollower(journal.parent, "out/runs/leader-killed/001").more()
-    assert RunWatcher(tmp_path, SystemClock()).look().lines == ()
+    assert RunWatcher(tmp_path, SystemClock()).read_load().lines == ()
     assert hashlib.sha256(journal.read_bytes()).hexdigest() == hashlib.sha256(whole).hexdigest()
 
 
@@ -294,7 +294,7 @@ def test_no_link_is_followed_to_a_run(tmp_path: Path) -> None:
     os.mkfifo(results / "out/runs/a/003/journal.jsonl")
     (results / "out/runs/a/004").mkdir()
     (results / "out/runs/a/004/journal.jsonl").write_bytes(b"\x00\xff not a journal\n" * 10)
-    look = RunWatcher(results, SystemClock()).look()
+    look = RunWatcher(results, SystemClock()).read_load()
     assert [(run.key, run.phase) for run in look.runs] == [("out/runs/a/004", "the journal is unreadable")]
     assert look.lines == ()
 
@@ -309,14 +309,14 @@ def test_the_page_of_a_run_asks_its_server(client: Client, held: History) -> Non
 
 def test_a_page_that_breaks_tells_nothing_of_why(held: History) -> None:
     """The reader hears that it is our defect; what broke is for the log, and the headers are those of every answer."""
-    from meshkit_chaos.dashboard.server.app import ServerParts, application  # noqa: PLC0415  # needs what dashboard_server looked for
+    from meshkit_chaos.dashboard.server.app import ServerComponents, create_app  # noqa: PLC0415  # needs what dashboard_server looked for
 
     class Broken:
         def page(self, path: str, parameters: object) -> str:
             raise RuntimeError(f"secret in {path}")
 
     parts: Any = Broken()
-    app = application(ServerParts(site=parts, feeds=parts, api=parts, download=lambda path: None))
+    app = create_app(ServerComponents(site=parts, feeds=parts, api=parts, download=lambda path: None))
     scope = {
         "type": "http", "method": "GET", "path": "/grid.html", "raw_path": b"/grid.html", "query_string": b"",
         "headers": [(b"host", b"localhost")], "http_version": "1.1", "scheme": "http", "server": ("localhost", 80),
@@ -370,6 +370,6 @@ def without_minute(page: str) -> str:
 )
 def test_only_who_says_so_takes_gzip(header: str, takes: bool) -> None:
     """As RFC 9110 has it: a weight of nothing means no."""
-    from meshkit_chaos.dashboard.server.app import takes_gzip  # noqa: PLC0415  # needs what dashboard_server looks for
+    from meshkit_chaos.dashboard.server.app import accepts_gzip  # noqa: PLC0415  # needs what dashboard_server looks for
 
-    assert takes_gzip(header) is takes
+    assert accepts_gzip(header) is takes

@@ -2,21 +2,21 @@
 
 from msgspec import structs
 
-from meshkit_chaos.scenario.build_members import built_members, lint_members
-from meshkit_chaos.scenario.filling import filled
-from meshkit_chaos.scenario.grammar_environment import EnvironmentText, KindDocument
-from meshkit_chaos.scenario.grammar_values import Line, key
-from meshkit_chaos.slo.codec import builtins
+from meshkit_chaos.config.field_defaults import build_value
+from meshkit_chaos.config.field_types import Line, optional_key
+from meshkit_chaos.json_codec import to_plain_data
+from meshkit_chaos.scenario.build.members import build_members, lint_members
+from meshkit_chaos.scenario.grammar.environment import EnvironmentText, KindFileFormat
 
 from .kind import ThreadSettings
 
 
 class ThreadsText(EnvironmentText):
-    answer: Line | None = key("What each thread answers (only `kind: threads`).", ThreadSettings.answer)
+    answer: Line | None = optional_key("What each thread answers (only `kind: threads`).", ThreadSettings.answer)
 
 
 def built(text, shared):
-    return structs.replace(shared, members=built_members(text), settings=builtins(filled(ThreadSettings, text)))
+    return structs.replace(shared, members=build_members(text), settings=to_plain_data(build_value(ThreadSettings, text)))
 
 
-DOCUMENT = KindDocument(summary="members are threads of the runner", grammar=ThreadsText, build=built, lint=lint_members)
+DOCUMENT = KindFileFormat(summary="members are threads of the runner", grammar=ThreadsText, build=built, lint=lint_members)

@@ -56,7 +56,7 @@ class ThreadMesh:
     same_boot = True
 
     def __init__(self, state, folder):
-        self.state, self.marker, self.secrets = state, state.marker, Secrets.of(state.description)
+        self.state, self.marker, self.secrets = state, state.marker, Secrets.from_description(state.description)
         self._folder = folder
         self._names = self.capabilities().members
         self._answer = state.description.settings_as(ThreadSettings).answer
@@ -109,7 +109,7 @@ class ThreadMesh:
 class ThreadDriver(Driver):
     watched = False
 
-    def planned(self, request):
+    def prepare_deployment(self, request):
         state = EnvironmentState(
             id=request.id,
             marker=request.marker,

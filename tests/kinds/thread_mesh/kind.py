@@ -10,7 +10,7 @@ class ThreadSettings(Struct, frozen=True, kw_only=True):
 
 
 class ThreadKind(EnvironmentKind):
-    def levers(self, description):
+    def supported_levers(self, description):
         return ("kill", "start")
 
 

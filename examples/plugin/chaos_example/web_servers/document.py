@@ -5,20 +5,20 @@ from msgspec import structs
 from meshkit_chaos.plugins.environments import (
     EnvironmentDescription,
     EnvironmentText,
-    KindDocument,
+    KindFileFormat,
     Line,
-    built_members,
-    key,
+    build_members,
     lint_members,
+    optional_key,
 )
 
 
 class WebServersText(EnvironmentText):
-    greeting: Line | None = key("The body of every response.", default="hello")
+    greeting: Line | None = optional_key("The body of every response.", default="hello")
 
 
 def build(text: WebServersText, shared: EnvironmentDescription) -> EnvironmentDescription:
-    return structs.replace(shared, members=built_members(text), settings={"greeting": text.greeting or "hello"})
+    return structs.replace(shared, members=build_members(text), settings={"greeting": text.greeting or "hello"})
 
 
-DOCUMENT = KindDocument(summary="members are local web servers", grammar=WebServersText, build=build, lint=lint_members)
+DOCUMENT = KindFileFormat(summary="members are local web servers", grammar=WebServersText, build=build, lint=lint_members)

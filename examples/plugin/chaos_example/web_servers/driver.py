@@ -61,7 +61,7 @@ class WebServers:
     same_boot = True
 
     def __init__(self, state: EnvironmentState, folder: Path) -> None:
-        self.state, self.marker, self.secrets = state, state.marker, environments.Secrets.of(state.description)
+        self.state, self.marker, self.secrets = state, state.marker, environments.Secrets.from_description(state.description)
         self._folder = folder
         self._names = self.capabilities().members
         self._greeting = state.description.settings["greeting"]
@@ -116,6 +116,14 @@ class WebServers:
             for name in self._names
         }
 
+    async def observe_each(self) -> dict[str, MemberState]:
+        """Observe the members separately. A member that cannot be observed would get an EnvironmentProblem instead."""
+        return await self.observe()
+
+    async def quiesce(self) -> tuple[str, ...]:
+        """Stop any action that a dead runner left in progress, and return those that remain. This kind leaves none."""
+        return ()
+
     async def check(self, member: str, check: object, within: Duration) -> CheckResult:
         """Request the greeting. These servers answer nothing else, so every check is the same."""
         try:
@@ -139,7 +147,7 @@ class WebServers:
 
 
 class WebServersDriver(environments.Driver):
-    def planned(self, request: environments.EnvironmentRequest) -> WebServers:
+    def prepare_deployment(self, request: environments.EnvironmentRequest) -> WebServers:
         state = EnvironmentState(
             id=request.id,
             marker=request.marker,

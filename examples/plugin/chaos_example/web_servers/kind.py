@@ -5,10 +5,10 @@ from meshkit_chaos.plugins.environments import EnvironmentDescription, Environme
 
 
 class WebServersKind(EnvironmentKind):
-    def levers(self, description: EnvironmentDescription) -> tuple[LeverName, ...]:
+    def supported_levers(self, description: EnvironmentDescription) -> tuple[LeverName, ...]:
         return ("kill", "start", "pause", "resume")
 
-    def tells_identity(self, description: EnvironmentDescription) -> bool:
+    def can_detect_restart(self, description: EnvironmentDescription) -> bool:
         """``observe`` reports each member's pid, so a restart can be verified."""
         return True
 

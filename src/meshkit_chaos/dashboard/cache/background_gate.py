@@ -19,28 +19,28 @@ from msgspec import Struct, structs
 
 from meshkit_chaos.clock import Clock
 from meshkit_chaos.gate.decision import Decision
-from meshkit_chaos.history.memory import newest_of_each
-from meshkit_chaos.history.model import Ask, HistoryReader, PastInvocation, PastScenario
+from meshkit_chaos.history.data_model import HistoryReader, PastInvocation, PastScenario, ResultQuery
+from meshkit_chaos.history.in_memory import newest_of_each
 
 MAX_PAUSE_S: Final = 0.25
 """The maximum pause before each query, so that heavy traffic slows the decision down but never stops it."""
 SCENARIOS_PER_QUERY: Final = 2
 """The number of scenarios per history query. With 200 results each, a query takes about 10 ms."""
 
-PATIENCE_S: Final = 0.04
+DECISION_WAIT_S: Final = 0.04
 """How long a page waits for a decision, in seconds."""
-RENEW_AFTER: Final = 20
+REFRESH_FACTOR: Final = 20
 """The age at which a decision is refreshed, as a multiple of its computation time.
 
 The decision is stale at twice that age.
 """
-_HOPELESS: Final = 5
+_SKIP_WAIT_FACTOR: Final = 5
 """Pages do not wait at all if the last decision took more than this multiple of the wait time."""
-_LEAST_NS: Final = 5 * 10**9
+_MIN_FRESH_NS: Final = 5 * 10**9
 """The age up to which a decision is never stale, however quickly it was computed."""
 
 
-class GateAnswer(Struct, frozen=True, kw_only=True):
+class DecisionSnapshot(Struct, frozen=True, kw_only=True):
     """The latest available gate decision, and whether it is up to date.
 
     ``current`` is true if the decision reflects the current history. Otherwise it is an older decision, or there is none yet.
@@ -56,17 +56,17 @@ class GateDecider:
     ``traffic`` tracks the pages that are being rendered.
     """
 
-    def __init__(self, traffic: Traffic | None = None) -> None:
-        self.traffic = traffic or Traffic()
+    def __init__(self, traffic: RenderTracker | None = None) -> None:
+        self.traffic = traffic or RenderTracker()
 
-    def yielding(self, reader: HistoryReader) -> HistoryReader:
+    def wrap_reader(self, reader: HistoryReader) -> HistoryReader:
         """Return the history reader with which to compute the decision."""
         return reader
 
-    def answer(self, about: object, make: Callable[[], Decision | None]) -> GateAnswer:
+    def answer(self, inputs: object, compute: Callable[[], Decision | None]) -> DecisionSnapshot:
         """Compute the gate's decision immediately and return it as up to date."""
-        del about
-        return GateAnswer(decision=make())
+        del inputs
+        return DecisionSnapshot(decision=compute())
 
 
 class BackgroundGate(GateDecider):
@@ -77,151 +77,155 @@ class BackgroundGate(GateDecider):
         state: Callable[[], Hashable],
         clock: Clock,
         *,
-        patience_s: float = PATIENCE_S,
-        traffic: Traffic | None = None,
+        wait_s: float = DECISION_WAIT_S,
+        traffic: RenderTracker | None = None,
     ) -> None:
         super().__init__(traffic)
-        self._state, self._clock, self._patience_s = state, clock, patience_s
-        self._hopeless = False
-        self._gave_ns = 0
+        self._state, self._clock, self._wait_s = state, clock, wait_s
+        self._too_slow = False
+        self._paused_ns = 0
         self._lock = threading.Lock()
-        self._work: Future[None] | None = None
-        self._held: _Held | None = None
+        self._pending: Future[None] | None = None
+        self._held: _CachedDecision | None = None
 
-    def yielding(self, reader: HistoryReader) -> HistoryReader:
+    def wrap_reader(self, reader: HistoryReader) -> HistoryReader:
         """Return a history reader that pauses while pages are being rendered."""
-        return YieldingReader(reader, self._give_way)
+        return YieldingReader(reader, self._pause_for_pages)
 
-    def _give_way(self) -> None:
+    def _pause_for_pages(self) -> None:
         """Wait while pages are being rendered, and add the delay to the total time paused."""
-        began = self._clock.monotonic_ns()
-        self.traffic.give_way()
-        self._gave_ns += self._clock.monotonic_ns() - began
+        started = self._clock.monotonic_ns()
+        self.traffic.wait_until_idle()
+        self._paused_ns += self._clock.monotonic_ns() - started
 
-    def answer(self, about: object, make: Callable[[], Decision | None]) -> GateAnswer:
+    def answer(self, inputs: object, compute: Callable[[], Decision | None]) -> DecisionSnapshot:
         """Return the cached decision, starting a new computation and waiting briefly if it is out of date.
 
         ``inputs`` is whatever the decision depends on besides the history. Re-raises any error from ``compute``.
         """
-        key = (self._state(), about)
+        key = (self._state(), inputs)
         for _ in range(2):  # the first pass may await an outdated computation
             with self._lock:
                 if self._held is not None and self._held.key == key and self._clock.monotonic_ns() < self._held.until:
                     return self._held.answer(current=True)
-                work = self._work = self._work or self._begun(key, make)
-            if not self._waited(work):
+                future = self._pending = self._pending or self._start_thread(key, compute)
+            if not self._wait_briefly(future):
                 break
         with self._lock:
-            held = self._held
-        if held is None:
-            return GateAnswer(current=False)
-        return held.answer(current=held.key == key and self._clock.monotonic_ns() <= held.too_old, again=held.key != key)
+            cached = self._held
+        if cached is None:
+            return DecisionSnapshot(current=False)
+        return cached.answer(
+            current=cached.key == key and self._clock.monotonic_ns() <= cached.too_old, state_changed=cached.key != key
+        )
 
-    def _waited(self, work: Future[None]) -> bool:
+    def _wait_briefly(self, future: Future[None]) -> bool:
         """Wait briefly for the decision, unless the last one was too slow, and return whether it is ready."""
-        if self._hopeless and not work.done():
+        if self._too_slow and not future.done():
             return False
         try:
             with self.traffic.aside():
-                work.result(self._patience_s)
+                future.result(self._wait_s)
         except TimeoutError:
             return False
         return True
 
-    def _begun(self, key: Any, make: Callable[[], Decision | None]) -> Future[None]:
+    def _start_thread(self, key: Any, compute: Callable[[], Decision | None]) -> Future[None]:
         """Start computing the decision in a daemon thread, and return a future for its completion."""
-        work: Future[None] = Future()
-        threading.Thread(target=self._decide, args=(work, key, make), name="gate", daemon=True).start()
-        return work
+        future: Future[None] = Future()
+        threading.Thread(target=self._compute_and_cache, args=(future, key, compute), name="gate", daemon=True).start()
+        return future
 
-    def _decide(self, work: Future[None], key: Any, make: Callable[[], Decision | None]) -> None:
+    def _compute_and_cache(self, future: Future[None], key: Any, compute: Callable[[], Decision | None]) -> None:
         """Compute the decision, cache it or its error, and complete the future."""
-        began, gave = self._clock.monotonic_ns(), self._gave_ns
+        started, paused = self._clock.monotonic_ns(), self._paused_ns
         decision, problem = None, None
-        self._give_way()
+        self._pause_for_pages()
         try:
-            decision = make()
+            decision = compute()
         except BaseException as error:  # noqa: BLE001  # re-raised in the requesting thread
             problem = error
         ended = self._clock.monotonic_ns()
         with self._lock:
-            took = ended - began - (self._gave_ns - gave)  # excludes pauses
-            self._held = _Held(key, decision, problem, took=took, ended=ended)
-            self._hopeless = took > _HOPELESS * self._patience_s * 10**9
-            self._work = None
-        work.set_result(None)
+            duration = ended - started - (self._paused_ns - paused)  # excludes pauses
+            self._held = _CachedDecision(key, decision, problem, duration=duration, ended=ended)
+            self._too_slow = duration > _SKIP_WAIT_FACTOR * self._wait_s * 10**9
+            self._pending = None
+        future.set_result(None)
 
 
-class _Held:
+class _CachedDecision:
     """A cached gate decision with its expiry times, or the error that prevented the decision.
 
     The error is re-raised until a later attempt succeeds.
     """
 
-    def __init__(self, key: Any, decision: Decision | None, problem: BaseException | None, *, took: int, ended: int) -> None:
+    def __init__(
+        self, key: Any, decision: Decision | None, problem: BaseException | None, *, duration: int, ended: int
+    ) -> None:
         self.key, self._decision, self._problem = key, decision, problem
-        self.until = ended + RENEW_AFTER * took
-        self.too_old = ended + max(2 * RENEW_AFTER * took, _LEAST_NS)
+        self.until = ended + REFRESH_FACTOR * duration
+        self.too_old = ended + max(2 * REFRESH_FACTOR * duration, _MIN_FRESH_NS)
 
-    def answer(self, *, current: bool, again: bool = False) -> GateAnswer:
+    def answer(self, *, current: bool, state_changed: bool = False) -> DecisionSnapshot:
         """Return the cached decision, or re-raise the cached error.
 
         If ``state_changed`` is true, the error is obsolete and is not raised.
         """
-        if self._problem is not None and not again:
+        if self._problem is not None and not state_changed:
             raise self._problem
-        return GateAnswer(decision=self._decision, current=current)
+        return DecisionSnapshot(decision=self._decision, current=current)
 
 
-class Traffic:
+class RenderTracker:
     """A thread-safe record of the threads that are rendering a page, so that background work can yield to them."""
 
     def __init__(self) -> None:
-        self._calm = threading.Condition()
-        self._making: set[int] = set()
+        self._idle = threading.Condition()
+        self._threads: set[int] = set()
 
     @contextmanager
     def page(self) -> Iterator[None]:
         """Mark the current thread as rendering a page for the duration of the context."""
-        self._enter()
+        self._add_current_thread()
         try:
             yield
         finally:
-            self._leave()
+            self._remove_current_thread()
 
     @contextmanager
     def aside(self) -> Iterator[None]:
         """Mark the current thread as not rendering while it waits mid-page, so that nothing pauses for it."""
-        was_making = self._leave()
+        was_rendering = self._remove_current_thread()
         try:
             yield
         finally:
-            if was_making:
-                self._enter()
+            if was_rendering:
+                self._add_current_thread()
 
-    def give_way(self, most_s: float = MAX_PAUSE_S) -> bool:
+    def wait_until_idle(self, timeout_s: float = MAX_PAUSE_S) -> bool:
         """Wait until no page is being rendered. Return False on timeout."""
-        with self._calm:
-            return self._calm.wait_for(lambda: not self._making, timeout=most_s)
+        with self._idle:
+            return self._idle.wait_for(lambda: not self._threads, timeout=timeout_s)
 
     @property
-    def making(self) -> int:
+    def active_count(self) -> int:
         """The number of threads that are rendering a page."""
-        with self._calm:
-            return len(self._making)
+        with self._idle:
+            return len(self._threads)
 
-    def _enter(self) -> None:
-        with self._calm:
-            self._making.add(threading.get_ident())
+    def _add_current_thread(self) -> None:
+        with self._idle:
+            self._threads.add(threading.get_ident())
 
-    def _leave(self) -> bool:
+    def _remove_current_thread(self) -> bool:
         """Mark the current thread as no longer rendering, and return whether it was."""
-        with self._calm:
-            was_making = threading.get_ident() in self._making
-            self._making.discard(threading.get_ident())
-            if not self._making:
-                self._calm.notify_all()
-            return was_making
+        with self._idle:
+            was_rendering = threading.get_ident() in self._threads
+            self._threads.discard(threading.get_ident())
+            if not self._threads:
+                self._idle.notify_all()
+            return was_rendering
 
 
 class YieldingReader(HistoryReader):
@@ -230,25 +234,25 @@ class YieldingReader(HistoryReader):
     The parts of a result may be read at different times, so the caller must check afterwards that the history did not change.
     """
 
-    def __init__(self, reader: HistoryReader, give_way: Callable[[], None]) -> None:
-        self._reader, self._give_way = reader, give_way
+    def __init__(self, reader: HistoryReader, pause: Callable[[], None]) -> None:
+        self._reader, self._pause = reader, pause
 
-    def results(self, ask: Ask) -> tuple[PastScenario, ...]:
-        names = ask.scenarios
+    def results(self, query: ResultQuery) -> tuple[PastScenario, ...]:
+        names = query.scenarios
         if len(names) <= SCENARIOS_PER_QUERY:
-            self._give_way()
-            return self._reader.results(ask)
-        parts = (names[start : start + SCENARIOS_PER_QUERY] for start in range(0, len(names), SCENARIOS_PER_QUERY))
-        return newest_of_each((one for part in parts for one in self.results(structs.replace(ask, scenarios=part))), None)
+            self._pause()
+            return self._reader.results(query)
+        batches = (names[start : start + SCENARIOS_PER_QUERY] for start in range(0, len(names), SCENARIOS_PER_QUERY))
+        return newest_of_each((one for batch in batches for one in self.results(structs.replace(query, scenarios=batch))), None)
 
     def known(self) -> tuple[PastScenario, ...]:
-        self._give_way()
+        self._pause()
         return self._reader.known()
 
     def invocations(self, *, since: int | None = None, before: int | None = None) -> tuple[PastInvocation, ...]:
-        self._give_way()
+        self._pause()
         return self._reader.invocations(since=since, before=before)
 
     def pruned_failures(self) -> tuple[PastScenario, ...]:
-        self._give_way()
+        self._pause()
         return self._reader.pruned_failures()

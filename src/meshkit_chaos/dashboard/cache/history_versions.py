@@ -11,22 +11,22 @@ from collections import deque
 from collections.abc import Callable, Hashable
 from typing import Final
 
-from meshkit_chaos.history.changed import Changed, Moment
+from meshkit_chaos.history.change_tracking import ChangeCursor, ChangeSet
 
-_REMEMBERED: Final = 64
+_MAX_VERSIONS: Final = 64
 """The number of versions whose changes are remembered. Since any older version, anything may have changed."""
 
 
 class HistoryVersions:
     """A thread-safe version counter for one history, which also records the invocations changed in each version."""
 
-    def __init__(self, state: Callable[[], Hashable], changed: Callable[[Moment | None], Changed]) -> None:
+    def __init__(self, state: Callable[[], Hashable], changed: Callable[[ChangeCursor | None], ChangeSet]) -> None:
         self._state, self._changed = state, changed
         self._lock = threading.Lock()
         self._last_state: Hashable = None
-        self._moment: Moment | None = None
+        self._moment: ChangeCursor | None = None
         self._version = 0
-        self._changes: deque[frozenset[str] | None] = deque(maxlen=_REMEMBERED)
+        self._changes: deque[frozenset[str] | None] = deque(maxlen=_MAX_VERSIONS)
 
     def now(self) -> int:
         """Return the current version. Anything that is read after this call is at least as new."""
@@ -54,7 +54,7 @@ class HistoryVersions:
             return names
 
 
-def anything_changed(since: Moment | None) -> Changed:
+def assume_all_changed(since: ChangeCursor | None) -> ChangeSet:
     """Report that any invocation may have changed. This is the default for a history that cannot track changes."""
     del since
-    return Changed(moment=Moment(watch=0, form="", seen=""), invocations=None)
+    return ChangeSet(moment=ChangeCursor(watch=0, form="", seen=""), invocations=None)

@@ -12,24 +12,24 @@ from typing import Final, Literal
 
 from msgspec import Struct
 
-from meshkit_chaos.dashboard.readiness.view import NO_MODULE
+from meshkit_chaos.dashboard.data_sources import DataSources
+from meshkit_chaos.dashboard.readiness.readiness_table import NO_MODULE
 from meshkit_chaos.dashboard.shared import paths
-from meshkit_chaos.dashboard.shared.wording import day
-from meshkit_chaos.dashboard.sources import Sources
+from meshkit_chaos.dashboard.shared.display_formats import format_day
 from meshkit_chaos.faults import CATALOGUE
-from meshkit_chaos.gate.evidence import SLACK
+from meshkit_chaos.gate.evidence import CLOCK_TOLERANCE
 from meshkit_chaos.gate.overrides import is_glob
-from meshkit_chaos.gate.selecting import exercises
-from meshkit_chaos.history.model import Ask, PastScenario
-from meshkit_chaos.judge.phrases import counted
-from meshkit_chaos.report.escape import one_line
-from meshkit_chaos.scenario.names import name_key, one_spelling
+from meshkit_chaos.gate.scenario_selection import counts_as_exercise
+from meshkit_chaos.history.data_model import PastScenario, ResultQuery
+from meshkit_chaos.report.text_escaping import one_line
+from meshkit_chaos.scenario.names import first_spellings, name_key
 from meshkit_chaos.slo import Duration
+from meshkit_chaos.text_formatting import format_count
 
 RESULTS_PER_SCENARIO: Final = 3
 """The number of newest results per scenario that count towards coverage."""
 
-_DAY: Final = 24 * 3600 * 10**9
+_DAY_NS: Final = 24 * 3600 * 10**9
 MAX_AGE: Final = Duration.parse("30d")
 """The maximum age of a test, unless the policy sets one for the module."""
 AGEING_FROM: Final = Duration.parse("7d")
@@ -68,7 +68,7 @@ class CoverageRow(Struct, frozen=True, kw_only=True):
         return " ".join((self.module, *(f"{one.kind} {one.age}" for one in self.proofs if one.day))).lower()
 
 
-class Coverage(Struct, frozen=True, kw_only=True):
+class CoverageMatrix(Struct, frozen=True, kw_only=True):
     """The matrix of modules and kinds of fault on the Coverage page, with its totals.
 
     ``kinds`` lists the faults that were tested, each with its number of modules, and ``never`` lists the other faults. ``bare``
@@ -85,16 +85,16 @@ class Coverage(Struct, frozen=True, kw_only=True):
     bare: tuple[str, ...]
 
 
-def coverage(
+def build_coverage_matrix(
     results: Iterable[PastScenario],
     known: Sequence[PastScenario],
     kinds: Sequence[str],
     *,
     now: int,
     here: str,
-    within: Mapping[str, Duration] | None = None,
+    max_ages: Mapping[str, Duration] | None = None,
     environment_class: str = "",
-) -> Coverage:
+) -> CoverageMatrix:
     """Build the matrix that shows when each module was last tested with each kind of fault.
 
     ``results`` holds the newest passes and failures of every scenario, ``known`` provides the modules of every scenario, and
@@ -103,76 +103,80 @@ def coverage(
     ``max_ages`` holds the policy's maximum test age by module. These modules get a row even if no scenario tests them.
     ``environment_class`` is the only class that the policy accepts, or empty for any class.
     """
-    limits = {name_key(module): limit for module, limit in (within or {}).items()}
-    modules = one_spelling((*(within or {}), *(module for one in known for module in one.modules or (NO_MODULE,))))
+    limits = {name_key(module): limit for module, limit in (max_ages or {}).items()}
+    modules = first_spellings((*(max_ages or {}), *(module for result in known for module in result.modules or (NO_MODULE,))))
     newest: dict[tuple[str, str], PastScenario] = {}
-    for one in sorted((one for one in results if one.at - now <= SLACK.ns), key=lambda one: one.at):
-        bit = {kind for run in one.runs if not run.invalidated and run.verdict in ("pass", "fail") for kind in run.faults}
-        newest |= {(name_key(module), kind): one for module in one.modules or (NO_MODULE,) for kind in bit}
-    every = tuple(dict.fromkeys((*kinds, *sorted({kind for _, kind in newest}))))
-    seen = tuple(kind for kind in every if any((module, kind) in newest for module in modules))
+    for result in sorted((result for result in results if result.at - now <= CLOCK_TOLERANCE.ns), key=lambda result: result.at):
+        effective = {
+            kind for run in result.runs if not run.invalidated and run.verdict in ("pass", "fail") for kind in run.faults
+        }
+        newest |= {(name_key(module), kind): result for module in result.modules or (NO_MODULE,) for kind in effective}
+    all_kinds = tuple(dict.fromkeys((*kinds, *sorted({kind for _, kind in newest}))))
+    tested_kinds = tuple(kind for kind in all_kinds if any((module, kind) in newest for module in modules))
     rows = tuple(
-        _row(module, seen, newest, now=now, here=here, within=limits.get(key, MAX_AGE))
+        _build_row(module, tested_kinds, newest, now=now, here=here, max_age=limits.get(key, MAX_AGE))
         for key, module in sorted(modules.items(), key=lambda item: item[1])
     )
     exercised = sum(row.exercised for row in rows)
     old = sum(proof.age == "old" for row in rows for proof in row.proofs)
-    return Coverage(
-        sentence=_sentence(exercised, len(rows) * len(every), old, environment_class),
-        kinds=tuple((kind, sum((module, kind) in newest for module in modules)) for kind in seen),
-        never=tuple(kind for kind in every if kind not in seen),
+    return CoverageMatrix(
+        sentence=_summarize_coverage(exercised, len(rows) * len(all_kinds), old, environment_class),
+        kinds=tuple((kind, sum((module, kind) in newest for module in modules)) for kind in tested_kinds),
+        never=tuple(kind for kind in all_kinds if kind not in tested_kinds),
         rows=rows,
         exercised=exercised,
-        cells=len(rows) * len(every),
+        cells=len(rows) * len(all_kinds),
         old=old,
         bare=tuple(row.module for row in rows if not row.exercised),
     )
 
 
-def _sentence(exercised: int, cells: int, old: int, environment_class: str) -> str:
+def _summarize_coverage(exercised: int, cells: int, old: int, environment_class: str) -> str:
     """Describe how many combinations of module and fault were tested, and how many of the tests are too old."""
     where = f" in an environment of class {one_line(environment_class)}, as the policy requires" if environment_class else ""
     aged = f", but the results for {old} of them are too old" if old else ""
-    return f"{exercised} of {counted(cells, 'combination')} tested so far{where}{aged}"
+    return f"{exercised} of {format_count(cells, 'combination')} tested so far{where}{aged}"
 
 
-def _row(
+def _build_row(
     module: str,
     kinds: Sequence[str],
     newest: Mapping[tuple[str, str], PastScenario],
     *,
     now: int,
     here: str,
-    within: Duration,
+    max_age: Duration,
 ) -> CoverageRow:
     """Build the coverage row of one module from the newest result for each pair of module and kind of fault."""
-    proofs = tuple(_proof(kind, newest.get((name_key(module), kind)), now=now, here=here, within=within) for kind in kinds)
+    proofs = tuple(
+        _build_cell(kind, newest.get((name_key(module), kind)), now=now, here=here, max_age=max_age) for kind in kinds
+    )
     return CoverageRow(
         module=module,
         proofs=proofs,
         exercised=sum(bool(proof.day) for proof in proofs),
         newest=max((proof.day for proof in proofs), default=""),
-        within=str(within),
+        within=str(max_age),
     )
 
 
-def _proof(kind: str, one: PastScenario | None, *, now: int, here: str, within: Duration) -> CoverageCell:
+def _build_cell(kind: str, result: PastScenario | None, *, now: int, here: str, max_age: Duration) -> CoverageCell:
     """Build the coverage cell for one kind of fault from its newest result, classifying the result by age."""
-    if one is None:
+    if result is None:
         return CoverageCell(kind=kind)
-    past = now - one.at
+    elapsed = now - result.at
     return CoverageCell(
         kind=kind,
-        age="old" if past > within.ns else "ageing" if past > AGEING_FROM.ns else "new",
-        day=day(one.at),
-        days=max(0, now // _DAY - one.at // _DAY),
-        verdict=one.verdict,
-        scenario=one.scenario,
-        href=paths.relative(paths.scenario(one.scenario), here=here),
+        age="old" if elapsed > max_age.ns else "ageing" if elapsed > AGEING_FROM.ns else "new",
+        day=format_day(result.at),
+        days=max(0, now // _DAY_NS - result.at // _DAY_NS),
+        verdict=result.verdict,
+        scenario=result.scenario,
+        href=paths.relative(paths.scenario_page(result.scenario), here=here),
     )
 
 
-def coverage_text(sources: Sources, here: str, parameters: Mapping[str, str]) -> str:
+def render_coverage_page(sources: DataSources, here: str, parameters: Mapping[str, str]) -> str:
     """Render the Coverage page as HTML.
 
     If the policy sets a maximum age for tests, only the results that the gate accepts as tests are counted.
@@ -180,15 +184,19 @@ def coverage_text(sources: Sources, here: str, parameters: Mapping[str, str]) ->
     del parameters
     policy = sources.settings.policy
     policy = policy if policy is not None and policy.exercised_within else None
-    wanted = policy.environment_class if policy is not None else ""
-    ask = Ask(verdicts=("pass", "fail"), environment_class="" if is_glob(wanted) else wanted, newest=RESULTS_PER_SCENARIO)
-    made = coverage(
-        [one for one in sources.reader.results(ask) if policy is None or exercises(policy, one)],
+    required_class = policy.environment_class if policy is not None else ""
+    query = ResultQuery(
+        verdicts=("pass", "fail"),
+        environment_class="" if is_glob(required_class) else required_class,
+        newest=RESULTS_PER_SCENARIO,
+    )
+    matrix = build_coverage_matrix(
+        [one for one in sources.reader.results(query) if policy is None or counts_as_exercise(policy, one)],
         sources.reader.known(),
         tuple(CATALOGUE),
         now=sources.clock.wall_ns(),
         here=here,
-        within=policy.exercised_within if policy is not None else None,
-        environment_class=wanted,
+        max_ages=policy.exercised_within if policy is not None else None,
+        environment_class=required_class,
     )
-    return sources.page("coverage.html.j2", here=here, title="Coverage", coverage=made)
+    return sources.page("coverage.html.j2", here=here, title="Coverage", coverage=matrix)

@@ -12,24 +12,24 @@ from markupsafe import Markup
 from msgspec import Struct, structs
 
 from meshkit_chaos.campaign.sequential import interval
-from meshkit_chaos.dashboard.shared.wording import minute, short_build
-from meshkit_chaos.gate.decision import GOOD, Decision
-from meshkit_chaos.gate.log import Chain, LogEntry
-from meshkit_chaos.gate.stored_decisions import with_stored
-from meshkit_chaos.judge.phrases import counted, say_share
+from meshkit_chaos.dashboard.shared.display_formats import format_minute, short_build_name
+from meshkit_chaos.gate.audit_log import LogEntry, VerifiedLog
+from meshkit_chaos.gate.decision import PASSING_CODES, Decision
+from meshkit_chaos.gate.stored_decisions import merge_stored_decisions
 from meshkit_chaos.judge.verdict import VerdictName
 from meshkit_chaos.report import svg
-from meshkit_chaos.report.escape import clipped, one_line
+from meshkit_chaos.report.text_escaping import one_line, truncate
+from meshkit_chaos.text_formatting import format_count, format_share
 
 MAX_ENTRIES: Final = 100
 """The number of newest log entries on the page."""
 MAX_MONTHS: Final = 12
 """The number of newest months on the page."""
-_MOST_FINDINGS: Final = 20
-_YEAR_10000: Final = 253_402_300_800 * 10**9
+_MAX_FINDINGS: Final = 20
+_YEAR_10000_NS: Final = 253_402_300_800 * 10**9
 
 
-class EntryLine(Struct, frozen=True, kw_only=True):
+class LogEntryRow(Struct, frozen=True, kw_only=True):
     """A table row for one entry of the gate log.
 
     ``findings`` holds a name, a code and a sentence for each item that was not a plain pass. ``overrides`` describes whether
@@ -55,7 +55,7 @@ class EntryLine(Struct, frozen=True, kw_only=True):
         return " ".join((self.when, self.what, self.build, self.sentence, self.subject, self.hash, *names)).lower()
 
 
-class Month(Struct, frozen=True, kw_only=True):
+class MonthSummary(Struct, frozen=True, kw_only=True):
     """A summary of the gate's decisions in one month.
 
     ``share`` is the share of decisions that used an override, with its confidence interval.
@@ -81,139 +81,143 @@ class DecisionLog(Struct, frozen=True, kw_only=True):
     problems: tuple[str, ...] = ()
     torn: int = 0
     rate: str = ""
-    months: tuple[Month, ...] = ()
-    entries: tuple[EntryLine, ...] = ()
+    months: tuple[MonthSummary, ...] = ()
+    entries: tuple[LogEntryRow, ...] = ()
     left: int = 0
 
 
-def decision_log(chain: Chain | None, stored: Iterable[Decision] = ()) -> DecisionLog:
+def build_decision_log(chain: VerifiedLog | None, stored: Iterable[Decision] = ()) -> DecisionLog:
     """Build the gate log section from the verified log and the decisions ``stored`` in the history.
 
     ``chain`` is None if there is no log.
     """
-    entries = with_stored(chain.entries if chain is not None else (), stored)
+    entries = merge_stored_decisions(chain.entries if chain is not None else (), stored)
     shown = entries[-MAX_ENTRIES:]
-    listed = DecisionLog(
-        rate=override_rate(entries),
-        months=months(entries),
-        entries=tuple(entry_line(entry) for entry in reversed(shown)),
+    view = DecisionLog(
+        rate=describe_override_rate(entries),
+        months=summarize_months(entries),
+        entries=tuple(build_entry_row(entry) for entry in reversed(shown)),
         left=len(entries) - len(shown),
     )
     if chain is None:
-        return listed
+        return view
     problems = tuple(one_line(problem) for problem in chain.problems)
-    return structs.replace(listed, chain=_chain(chain), head=one_line(chain.head), problems=problems, torn=chain.torn)
+    return structs.replace(
+        view, chain=_describe_integrity(chain), head=one_line(chain.head), problems=problems, torn=chain.torn
+    )
 
 
-def override_rate(entries: Sequence[LogEntry]) -> str:
+def describe_override_rate(entries: Sequence[LogEntry]) -> str:
     """Describe the share of decisions that used an override, or return an empty string if there are no decisions."""
     decisions = [entry for entry in entries if entry.kind == "decision"]
     if not decisions:
         return ""
-    used, opened = sum(map(_waived, decisions)), sum(map(_open, decisions))
+    used, opened = sum(map(_used_override, decisions)), sum(map(_is_gate_open, decisions))
     low, high = interval(used, len(decisions))
-    share = say_share(used / len(decisions))
+    share = format_share(used / len(decisions))
     return (
-        f"{counted(len(decisions), 'decision')}: {opened} open; an override was used in {used} of the {len(decisions)} "
-        f"({share}; 95 % confidence interval {say_share(low)} to {say_share(high)})"
+        f"{format_count(len(decisions), 'decision')}: {opened} open; an override was used in {used} of the {len(decisions)} "
+        f"({share}; 95 % confidence interval {format_share(low)} to {format_share(high)})"
     )
 
 
-def months(entries: Iterable[LogEntry]) -> tuple[Month, ...]:
+def summarize_months(entries: Iterable[LogEntry]) -> tuple[MonthSummary, ...]:
     """Summarize the gate's decisions for each of the newest months that have any, newest first."""
-    held: dict[str, list[LogEntry]] = {}
+    by_month: dict[str, list[LogEntry]] = {}
     for entry in entries:
-        if entry.kind == "decision" and _possible(entry.at):
-            held.setdefault(minute(entry.at)[:7], []).append(entry)
-    most = max(map(len, held.values()), default=1)
-    return tuple(_month(name, held[name], most) for name in sorted(held, reverse=True)[:MAX_MONTHS])
+        if entry.kind == "decision" and _is_valid_timestamp(entry.at):
+            by_month.setdefault(format_minute(entry.at)[:7], []).append(entry)
+    max_count = max(map(len, by_month.values()), default=1)
+    return tuple(_summarize_month(name, by_month[name], max_count) for name in sorted(by_month, reverse=True)[:MAX_MONTHS])
 
 
-def _month(name: str, entries: Sequence[LogEntry], most: int) -> Month:
+def _summarize_month(name: str, entries: Sequence[LogEntry], max_count: int) -> MonthSummary:
     """Count one month's open, blocked and overridden decisions, and draw them as a bar scaled to ``max_count``."""
-    opened, waived = sum(map(_open, entries)), sum(map(_waived, entries))
+    opened, waived = sum(map(_is_gate_open, entries)), sum(map(_used_override, entries))
     low, high = interval(waived, len(entries))
-    by_override = sum(_open(entry) and _waived(entry) for entry in entries)
+    by_override = sum(_is_gate_open(entry) and _used_override(entry) for entry in entries)
     parts = ((opened - by_override, "pass"), (by_override, "invalid"), (len(entries) - opened, "fail"))
     bars, start = [], 0.0
     for count, tone in parts:
-        bars.append(svg.rect(start, 100 * count / most, y=3, height=12, class_=f"mark {tone} block"))
-        start += 100 * count / most
+        bars.append(svg.rect(start, 100 * count / max_count, y=3, height=12, class_=f"mark {tone} block"))
+        start += 100 * count / max_count
     label = f"{name}: {opened} open, {len(entries) - opened} blocked, {waived} with an override"
-    return Month(
+    return MonthSummary(
         month=name,
         decisions=len(entries),
         opened=opened,
         waived=waived,
-        share=f"{say_share(waived / len(entries))} ({say_share(low)} to {say_share(high)})",
+        share=f"{format_share(waived / len(entries))} ({format_share(low)} to {format_share(high)})",
         drawing=svg.drawing(*bars, height=18, label=label, class_="plot"),
     )
 
 
-def _chain(chain: Chain) -> str:
+def _describe_integrity(chain: VerifiedLog) -> str:
     """Describe whether the hash chain of the gate log is intact."""
     if chain.problems:
-        return "The log was altered: " + counted(len(chain.problems), "problem")
-    return f"{counted(len(chain.entries), 'line')}; the hash chain is intact"
+        return "The log was altered: " + format_count(len(chain.problems), "problem")
+    return f"{format_count(len(chain.entries), 'line')}; the hash chain is intact"
 
 
-def entry_line(entry: LogEntry) -> EntryLine:
+def build_entry_row(entry: LogEntry) -> LogEntryRow:
     """Build the table row for an entry of the gate log. This never raises, whatever the entry's body contains."""
     body = entry.body
-    decision = entry.kind == "decision"
-    opened = _open(entry)
-    subject = {str(key): str(value) for key, value in _mapping(body.get("subject")).items()}
-    return EntryLine(
+    is_decision = entry.kind == "decision"
+    opened = _is_gate_open(entry)
+    subject = {str(key): str(value) for key, value in _dict_or_empty(body.get("subject")).items()}
+    return LogEntryRow(
         seq=entry.seq,
-        when=minute(entry.at) if _possible(entry.at) else "invalid time",
-        what=("open" if opened else "blocked") if decision else _text(entry.kind),
-        tone="not-run" if not decision else "fail" if not opened else "invalid" if _waived(entry) else "pass",
-        build=_text(short_build(subject)),
-        sentence=_text(body.get("sentence") or body.get("reason") or ""),
-        findings=tuple(map(_finding, [item for item in entry.mappings("items") if not _plain(item)][:_MOST_FINDINGS])),
-        overrides=tuple(map(_use, entry.mappings("overrides")[:_MOST_FINDINGS])),
-        subject=_text(", ".join(f"{key}={value}" for key, value in subject.items())),
+        when=format_minute(entry.at) if _is_valid_timestamp(entry.at) else "invalid time",
+        what=("open" if opened else "blocked") if is_decision else _sanitize(entry.kind),
+        tone="not-run" if not is_decision else "fail" if not opened else "invalid" if _used_override(entry) else "pass",
+        build=_sanitize(short_build_name(subject)),
+        sentence=_sanitize(body.get("sentence") or body.get("reason") or ""),
+        findings=tuple(
+            map(_format_finding, [item for item in entry.mappings("items") if not _is_plain_pass(item)][:_MAX_FINDINGS])
+        ),
+        overrides=tuple(map(_describe_override_use, entry.mappings("overrides")[:_MAX_FINDINGS])),
+        subject=_sanitize(", ".join(f"{key}={value}" for key, value in subject.items())),
         hash=one_line(entry.hash),
         before=one_line(entry.before),
     )
 
 
-def _plain(item: Mapping[str, Any]) -> bool:
+def _is_plain_pass(item: Mapping[str, Any]) -> bool:
     """Return whether an item of a decision met its requirement without an override."""
     code = item.get("code")
-    return isinstance(code, str) and code in GOOD and code != "waived"
+    return isinstance(code, str) and code in PASSING_CODES and code != "waived"
 
 
-def _finding(item: Mapping[str, Any]) -> tuple[str, str, str]:
+def _format_finding(item: Mapping[str, Any]) -> tuple[str, str, str]:
     """Return the name, code and sentence of a decision item as display text."""
     name = item.get("scenario") or f"requirement {item.get('requirement')}"
-    return _text(name), _text(item.get("code")), _text(item.get("sentence"))
+    return _sanitize(name), _sanitize(item.get("code")), _sanitize(item.get("sentence"))
 
 
-def _use(one: Mapping[str, Any]) -> str:
+def _describe_override_use(use: Mapping[str, Any]) -> str:
     """Describe whether a logged decision used an override, and if not, why."""
-    became = f"not used ({_text(one.get('refusal'))})" if one.get("refusal") != "" else "used"
-    return f"{_text(one.get('id'))} {became}: {_text(one.get('sentence'))}"
+    status = f"not used ({_sanitize(use.get('refusal'))})" if use.get("refusal") != "" else "used"
+    return f"{_sanitize(use.get('id'))} {status}: {_sanitize(use.get('sentence'))}"
 
 
-def _open(entry: LogEntry) -> bool:
+def _is_gate_open(entry: LogEntry) -> bool:
     return entry.body.get("open") is True
 
 
-def _waived(entry: LogEntry) -> bool:
+def _used_override(entry: LogEntry) -> bool:
     """Return whether a logged decision used an override, whatever its outcome."""
     return any(one.get("refusal") == "" for one in entry.mappings("overrides"))
 
 
-def _possible(at: int) -> bool:
+def _is_valid_timestamp(at: int) -> bool:
     """Return whether a time in nanoseconds since the epoch lies between 1970 and the year 10000."""
-    return 0 <= at < _YEAR_10000
+    return 0 <= at < _YEAR_10000_NS
 
 
-def _text(value: object) -> str:
+def _sanitize(value: object) -> str:
     """Convert an untrusted value into one line of at most 300 characters. None becomes an empty string."""
-    return clipped(one_line("" if value is None else str(value)), 300)
+    return truncate(one_line("" if value is None else str(value)), 300)
 
 
-def _mapping(value: object) -> dict[Any, Any]:
+def _dict_or_empty(value: object) -> dict[Any, Any]:
     return value if isinstance(value, dict) else {}

@@ -8,26 +8,26 @@ from typing import Final
 
 from msgspec import Struct, structs
 
-from meshkit_chaos.dashboard.gate.decision_log import DecisionLog, decision_log
+from meshkit_chaos.dashboard.data_sources import DataSources
+from meshkit_chaos.dashboard.gate.decision_log import DecisionLog, build_decision_log
 from meshkit_chaos.dashboard.shared import paths
-from meshkit_chaos.dashboard.shared.wording import minute
-from meshkit_chaos.dashboard.sources import Sources
-from meshkit_chaos.gate.decision import EVIDENCE, GOOD, Comparison, Decision, Item, OverrideUse
-from meshkit_chaos.gate.log import Chain, LogEntry
+from meshkit_chaos.dashboard.shared.display_formats import format_minute
+from meshkit_chaos.gate.audit_log import LogEntry, VerifiedLog
+from meshkit_chaos.gate.decision import FAILURE_CODES, PASSING_CODES, Comparison, Decision, Item, OverrideUse
 from meshkit_chaos.gate.overrides import Override, Overrides
 from meshkit_chaos.gate.stored_decisions import used_overrides
-from meshkit_chaos.judge.phrases import say_share
 from meshkit_chaos.judge.verdict import VerdictName
-from meshkit_chaos.report.escape import one_line
-from meshkit_chaos.report.gate_words import headline, name, ordered, released, story
+from meshkit_chaos.report.gate_wording import describe_candidate, format_headline, item_details, item_name, sort_items
+from meshkit_chaos.report.text_escaping import one_line
+from meshkit_chaos.text_formatting import format_share
 
-ENOUGH_POWER: Final = 0.8
+MIN_POWER: Final = 0.8
 """The statistical power below which an undetected regression may still exist."""
 MAX_ITEMS: Final = 90
 """The maximum number of decision items on the page."""
 
 
-class ComparisonLine(Struct, frozen=True, kw_only=True):
+class ComparisonRow(Struct, frozen=True, kw_only=True):
     """A table row that compares one objective with an earlier release.
 
     ``power`` is the probability that a regression would have been detected.
@@ -44,7 +44,7 @@ class ComparisonLine(Struct, frozen=True, kw_only=True):
     power: str
 
 
-class ItemLine(Struct, frozen=True, kw_only=True):
+class DecisionItemRow(Struct, frozen=True, kw_only=True):
     """A table row for one item of the gate's decision, such as a scenario under one requirement.
 
     ``story`` holds labelled details: since when it fails, the last good build, and what would open the gate.
@@ -58,10 +58,10 @@ class ItemLine(Struct, frozen=True, kw_only=True):
     shadow: bool
     good: bool
     story: tuple[tuple[str, str], ...]
-    comparisons: tuple[ComparisonLine, ...]
+    comparisons: tuple[ComparisonRow, ...]
 
 
-class OverrideLine(Struct, frozen=True, kw_only=True):
+class OverrideRow(Struct, frozen=True, kw_only=True):
     """A table row for one override. ``use`` describes whether the decision on the newest build used it."""
 
     id: str
@@ -84,16 +84,16 @@ class GatePage(Struct, frozen=True, kw_only=True):
     headline: str
     open: bool
     subject: str
-    items: tuple[ItemLine, ...]
+    items: tuple[DecisionItemRow, ...]
     notes: tuple[str, ...]
-    overrides: tuple[OverrideLine, ...]
+    overrides: tuple[OverrideRow, ...]
     log: DecisionLog
 
 
-def gate_page(
+def build_gate_page(
     decision: Decision | None,
     overrides: Overrides,
-    chain: Chain | None,
+    chain: VerifiedLog | None,
     *,
     now: int,
     here: str,
@@ -107,29 +107,29 @@ def gate_page(
     """
     uses = {one.id: one for one in decision.overrides} if decision is not None else {}
     in_file = {one.digest for one in overrides.entries}
-    lines = [_override(one, uses, now=now, read_from_ref=overrides.protected) for one in overrides.entries]
-    lines = [structs.replace(one, state="revoked") if one.id in overrides.revoked else one for one in lines]
-    lines += [_used_once(one, now=now) for one in used_overrides(stored) if one.digest not in in_file]
-    items = ordered(decision)[:MAX_ITEMS] if decision is not None else ()
+    rows = [_build_override_row(one, uses, now=now, read_from_ref=overrides.protected) for one in overrides.entries]
+    rows = [structs.replace(one, state="revoked") if one.id in overrides.revoked else one for one in rows]
+    rows += [_build_unlisted_override_row(one, now=now) for one in used_overrides(stored) if one.digest not in in_file]
+    items = sort_items(decision)[:MAX_ITEMS] if decision is not None else ()
     return GatePage(
-        headline=headline(decision) if decision is not None else "",
+        headline=format_headline(decision) if decision is not None else "",
         open=decision.open if decision is not None else False,
-        subject=released(decision) if decision is not None else "",
-        items=tuple(_item(item, here=here, known=known) for item in items),
-        notes=_notes(decision) if decision is not None else (),
-        overrides=tuple(sorted(lines, key=lambda one: one.expires, reverse=True)),
-        log=decision_log(chain, stored),
+        subject=describe_candidate(decision) if decision is not None else "",
+        items=tuple(_build_item_row(item, here=here, known=known) for item in items),
+        notes=_collect_notes(decision) if decision is not None else (),
+        overrides=tuple(sorted(rows, key=lambda one: one.expires, reverse=True)),
+        log=build_decision_log(chain, stored),
     )
 
 
-def _notes(decision: Decision) -> tuple[str, ...]:
+def _collect_notes(decision: Decision) -> tuple[str, ...]:
     """Return the decision's notes, preceded by a notice if some of its items are not shown."""
-    more = len(decision.items) - MAX_ITEMS
-    cut = (f"{more} more are not shown; `meshkit-chaos gate check` lists all of them",) if more > 0 else ()
-    return (*cut, *(one_line(note) for note in decision.notes))
+    omitted = len(decision.items) - MAX_ITEMS
+    notice = (f"{omitted} more are not shown; `meshkit-chaos gate check` lists all of them",) if omitted > 0 else ()
+    return (*notice, *(one_line(note) for note in decision.notes))
 
 
-def waived_scenarios(entries: Sequence[LogEntry]) -> frozenset[tuple[str, str]]:
+def find_waived_scenarios(entries: Sequence[LogEntry]) -> frozenset[tuple[str, str]]:
     """Return the pairs of commit and scenario whose failures a logged gate decision waived."""
     found = set()
     for entry in entries:
@@ -141,41 +141,47 @@ def waived_scenarios(entries: Sequence[LogEntry]) -> frozenset[tuple[str, str]]:
     return frozenset(found)
 
 
-def _item(item: Item, *, here: str, known: AbstractSet[str]) -> ItemLine:
+def _build_item_row(item: Item, *, here: str, known: AbstractSet[str]) -> DecisionItemRow:
     """Build the table row for one item of the gate's decision, linking to its scenario if that is ``known``."""
-    tone: VerdictName = "fail" if item.code in EVIDENCE else "inconclusive"
-    if item.code in GOOD:
+    tone: VerdictName = "fail" if item.code in FAILURE_CODES else "inconclusive"
+    if item.code in PASSING_CODES:
         tone = "invalid" if item.code == "waived" else "pass"
-    return ItemLine(
-        about=name(item),
-        href=paths.relative(paths.scenario(item.scenario), here=here) if item.scenario in known else "",
+    return DecisionItemRow(
+        about=item_name(item),
+        href=paths.relative(paths.scenario_page(item.scenario), here=here) if item.scenario in known else "",
         tone=tone,
         code=item.code,
         sentence=one_line(item.sentence),
         shadow=item.mode == "shadow",
-        good=item.code in GOOD,
-        story=tuple((label, value) for label, value in story(item) if label != "compared"),
-        comparisons=tuple(map(_comparison, item.comparisons)),
+        good=item.code in PASSING_CODES,
+        story=tuple((label, value) for label, value in item_details(item) if label != "compared"),
+        comparisons=tuple(map(_build_comparison_row, item.comparisons)),
     )
 
 
-def _comparison(one: Comparison) -> ComparisonLine:
+def _build_comparison_row(comparison: Comparison) -> ComparisonRow:
     """Build the table row for a statistical comparison with an earlier release."""
-    seen = one.power >= ENOUGH_POWER
-    return ComparisonLine(
-        objective=one_line(one.objective),
-        kind=one.kind,
-        release=one_line(one.release),
-        result="worse" if one.worse else "inconclusive" if one.blind else "not worse" if seen else "no regression detected",
-        tone="fail" if one.worse else "pass" if seen and not one.blind else "inconclusive",
-        sentence=one_line(one.sentence),
-        p=f"{one.p:.2g}",
-        needs=f"{one.level:.2g}",
-        power=say_share(one.power),
+    enough_power = comparison.power >= MIN_POWER
+    return ComparisonRow(
+        objective=one_line(comparison.objective),
+        kind=comparison.kind,
+        release=one_line(comparison.release),
+        result="worse"
+        if comparison.worse
+        else "inconclusive"
+        if comparison.underpowered
+        else "not worse"
+        if enough_power
+        else "no regression detected",
+        tone="fail" if comparison.worse else "pass" if enough_power and not comparison.underpowered else "inconclusive",
+        sentence=one_line(comparison.sentence),
+        p=f"{comparison.p:.2g}",
+        needs=f"{comparison.level:.2g}",
+        power=format_share(comparison.power),
     )
 
 
-def _use(use: OverrideUse, *, read_from_ref: bool) -> str:
+def _describe_override_use(use: OverrideUse, *, read_from_ref: bool) -> str:
     """Describe whether the current decision used an override, and if not, why.
 
     ``read_from_ref`` is true if the overrides were read from a protected branch rather than a local file.
@@ -188,42 +194,42 @@ def _use(use: OverrideUse, *, read_from_ref: bool) -> str:
     return f"not used: {one_line(use.sentence)}" if use.refusal else "used for this build"
 
 
-def _override(one: Override, uses: Mapping[str, OverrideUse], *, now: int, read_from_ref: bool) -> OverrideLine:
+def _build_override_row(override: Override, uses: Mapping[str, OverrideUse], *, now: int, read_from_ref: bool) -> OverrideRow:
     """Build the table row for an override, with its state at ``now`` and its use in the current decision."""
-    use = uses.get(one.id)
-    return OverrideLine(
-        id=one_line(one.id),
-        scenario=one_line(one.scenario),
-        objective=one_line(one.objective),
-        accepts=str(one.accept),
-        reason=one_line(one.reason),
-        ticket=one_line(one.ticket),
-        who=one_line(f"{one.author}, approved by {one.approver}"),
-        created=minute(one.created),
-        expires=minute(one.expires),
-        state="expired" if one.expires <= now else "active" if one.created <= now else "not active yet",
-        use=_use(use, read_from_ref=read_from_ref) if use is not None else "",
-        anchor=paths.override_anchor(one.digest),
+    use = uses.get(override.id)
+    return OverrideRow(
+        id=one_line(override.id),
+        scenario=one_line(override.scenario),
+        objective=one_line(override.objective),
+        accepts=str(override.accept),
+        reason=one_line(override.reason),
+        ticket=one_line(override.ticket),
+        who=one_line(f"{override.author}, approved by {override.approver}"),
+        created=format_minute(override.created),
+        expires=format_minute(override.expires),
+        state="expired" if override.expires <= now else "active" if override.created <= now else "not active yet",
+        use=_describe_override_use(use, read_from_ref=read_from_ref) if use is not None else "",
+        anchor=paths.override_anchor(override.digest),
     )
 
 
-def _used_once(one: Override, *, now: int) -> OverrideLine:
+def _build_unlisted_override_row(override: Override, *, now: int) -> OverrideRow:
     """Build the table row for an override that exists only in the history, and not in the overrides file.
 
     Such an override was approved for a single run, or has been deleted from the file.
     """
-    build = one_line(one.subject.get("commit") or one.subject.get("digest", ""))
+    build = one_line(override.subject.get("commit") or override.subject.get("digest", ""))
     use = f"used for {build}; it is not in the overrides file, so it applied to that decision only"
-    return structs.replace(_override(one, {}, now=now, read_from_ref=False), state="not in the file", use=use)
+    return structs.replace(_build_override_row(override, {}, now=now, read_from_ref=False), state="not in the file", use=use)
 
 
-def gate_text(sources: Sources, here: str, parameters: Mapping[str, str]) -> str:
+def render_gate_page(sources: DataSources, here: str, parameters: Mapping[str, str]) -> str:
     """Render the Gate page as HTML."""
     del parameters
     now = sources.clock.wall_ns()
     overrides = sources.gate_files.overrides()
-    answer = sources.gate_answer(overrides)
+    snapshot = sources.decision_snapshot(overrides)
     known = {one.scenario for one in sources.reader.known()}
     stored = sources.gate_files.decisions()
-    made = gate_page(answer.decision, overrides, sources.gate_log(), now=now, here=here, known=known, stored=stored)
-    return sources.page("gate.html.j2", here=here, title="Gate", gate=made, deciding=not answer.current)
+    view = build_gate_page(snapshot.decision, overrides, sources.gate_log(), now=now, here=here, known=known, stored=stored)
+    return sources.page("gate.html.j2", here=here, title="Gate", gate=view, deciding=not snapshot.current)

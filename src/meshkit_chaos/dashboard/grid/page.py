@@ -12,18 +12,18 @@ from urllib.parse import urlencode
 
 from msgspec import Struct
 
-from meshkit_chaos.dashboard.gate.page import waived_scenarios
-from meshkit_chaos.dashboard.grid.view import Grid, grid
+from meshkit_chaos.dashboard.data_sources import GRID_COLUMNS, DataSources
+from meshkit_chaos.dashboard.gate.page import find_waived_scenarios
+from meshkit_chaos.dashboard.grid.results_table import Grid, build_grid
 from meshkit_chaos.dashboard.shared import paths
-from meshkit_chaos.dashboard.shared.environments import unclean
-from meshkit_chaos.dashboard.shared.nights import fold_gaps
-from meshkit_chaos.dashboard.shared.paging import PageSpan, page_span, page_starts
-from meshkit_chaos.dashboard.shared.wording import day
-from meshkit_chaos.dashboard.sources import GRID_COLUMNS, Sources
+from meshkit_chaos.dashboard.shared.display_formats import format_day
+from meshkit_chaos.dashboard.shared.environment_states import build_environment_warnings
+from meshkit_chaos.dashboard.shared.night_columns import collapse_gaps
+from meshkit_chaos.dashboard.shared.pagination import PageSpan, find_page_span, find_page_starts
 
-MAX_QUESTION: Final = 200
+MAX_QUERY_LENGTH: Final = 200
 """The maximum length of the search text, in characters."""
-_DIGITS: Final = len(str(paths.LAST))
+_MAX_DIGITS: Final = len(str(paths.MAX_TIMESTAMP))
 
 
 class GridLinks(Struct, frozen=True, kw_only=True):
@@ -39,87 +39,93 @@ class GridLinks(Struct, frozen=True, kw_only=True):
     following: str = ""
 
 
-def grid_text(sources: Sources, here: str, parameters: Mapping[str, str]) -> str:
+def render_grid_page(sources: DataSources, here: str, parameters: Mapping[str, str]) -> str:
     """Render the requested Grid page as HTML, falling back to the newest nightly runs if it does not exist."""
-    words = parameters.get("q", "")[:MAX_QUESTION]
-    made = _text(sources, here, _number(parameters, "before"), _number(parameters, "part") or 1, words)
-    return made if made is not None else _text(sources, here, None, 1, words) or ""
+    query = parameters.get("q", "")[:MAX_QUERY_LENGTH]
+    html = _render_part(
+        sources, here, _parse_int_parameter(parameters, "before"), _parse_int_parameter(parameters, "part") or 1, query
+    )
+    return html if html is not None else _render_part(sources, here, None, 1, query) or ""
 
 
-def grid_part_text(sources: Sources, here: str, name: str, parameters: Mapping[str, str]) -> str | None:
+def render_grid_subpage(sources: DataSources, here: str, name: str, parameters: Mapping[str, str]) -> str | None:
     """Render the page with this file name in the ``grid`` directory, or return None if there is none."""
     del parameters
-    asked = paths.part_of_grid(name)
-    return None if asked is None else _text(sources, here, *asked, "")
+    parsed = paths.parse_grid_name(name)
+    return None if parsed is None else _render_part(sources, here, *parsed, "")
 
 
-def other_grid_pages(sources: Sources) -> Iterator[tuple[str, str]]:
+def render_all_grid_subpages(sources: DataSources) -> Iterator[tuple[str, str]]:
     """Yield the path and HTML of every Grid page except the first."""
-    for before in page_starts(sources.reader.instants(), count=GRID_COLUMNS):
+    for before in find_page_starts(sources.reader.invocation_times(), count=GRID_COLUMNS):
         part = 1 if before is not None else 2
-        while (text := _text(sources, path := paths.grid(before, part), before, part, "")) is not None:
+        while (text := _render_part(sources, path := paths.grid_page(before, part), before, part, "")) is not None:
             yield path, text
             part += 1
 
 
-def _text(sources: Sources, here: str, before: int | None, part: int, words: str) -> str | None:
+def _render_part(sources: DataSources, here: str, before: int | None, part: int, query: str) -> str | None:
     """Render one part of the grid of nightly runs before a timestamp, or return None if there is no such page.
 
     Only rows that contain all words of ``query`` are included.
     """
-    here_span = page_span(sources.reader.instants(), before, count=GRID_COLUMNS)
-    held = sources.reader.newest(here_span.size, before=before)
-    if before is not None and not held:
+    span = find_page_span(sources.reader.invocation_times(), before, count=GRID_COLUMNS)
+    invocations = sources.reader.newest(span.size, before=before)
+    if before is not None and not invocations:
         return None
-    columns = fold_gaps(sources.nights(held, until=before))
-    cells = sources.reader.cells([one.invocation for one in held])
-    made = grid(
+    columns = collapse_gaps(sources.nights(invocations, until=before))
+    cells = sources.reader.cells([one.invocation for one in invocations])
+    table = build_grid(
         columns,
         cells,
         sources.reader.known(),
         here=here,
-        waived=waived_scenarios(sources.log_entries()),
+        waived=find_waived_scenarios(sources.log_entries()),
         part=part,
-        words=words,
+        query=query,
     )
-    if not 0 < part <= made.parts:
+    if not 0 < part <= table.parts:
         return None
     return sources.page(
         "grid.html.j2",
         here=here,
-        title="Grid" if before is None else f"Grid up to {day(columns[0].at)}",
-        grid=made,
+        title="Grid" if before is None else f"Grid up to {format_day(columns[0].at)}",
+        grid=table,
         served=sources.settings.served,
         action=paths.relative(paths.GRID, here=here),
         search=paths.relative(paths.SEARCH, here=here),
         before=before,
-        sought=words,
+        sought=query,
         distrust=sources.log_warning(),
-        unclean=unclean(sources.environments(), here=here) if before is None else (),
-        elsewhere=_elsewhere(here_span, made, here=here, before=before, words=words),
+        unclean=build_environment_warnings(sources.environments(), here=here) if before is None else (),
+        elsewhere=_build_pagination_links(span, table, here=here, before=before, query=query),
     )
 
 
-def _elsewhere(held: PageSpan, made: Grid, *, here: str, before: int | None, words: str) -> GridLinks:
+def _build_pagination_links(span: PageSpan, table: Grid, *, here: str, before: int | None, query: str) -> GridLinks:
     """Build the links to older and newer nightly runs, and to the other parts of the grid."""
 
-    def there(instant: int | None, part: int) -> str:
+    def link_to(timestamp: int | None, part: int) -> str:
         """Return the relative link to one part of the grid before a timestamp, preserving the search text."""
-        if not words:
-            return paths.relative(paths.grid(instant, part), here=here)
-        asked = {"before": instant, "part": part, "q": words}
-        return paths.relative(paths.GRID, here=here) + "?" + urlencode({key: one for key, one in asked.items() if one})
+        if not query:
+            return paths.relative(paths.grid_page(timestamp, part), here=here)
+        arguments = {"before": timestamp, "part": part, "q": query}
+        return paths.relative(paths.GRID, here=here) + "?" + urlencode({key: one for key, one in arguments.items() if one})
 
     return GridLinks(
-        older=there(held.older, 1) if held.older is not None else "",
-        newer=there(held.newer, 1) if held.later else "",
-        newest=there(None, 1) if held.later and held.newer is not None else "",
-        parts=tuple((there(before, part), part, part == made.part) for part in range(1, made.parts + 1)),
-        following=there(before, made.part + 1) if made.part < made.parts else "",
+        older=link_to(span.older, 1) if span.older is not None else "",
+        newer=link_to(span.newer, 1) if span.later else "",
+        newest=link_to(None, 1) if span.later and span.newer is not None else "",
+        parts=tuple((link_to(before, part), part, part == table.part) for part in range(1, table.parts + 1)),
+        following=link_to(before, table.part + 1) if table.part < table.parts else "",
     )
 
 
-def _number(parameters: Mapping[str, str], name: str) -> int | None:
+def _parse_int_parameter(parameters: Mapping[str, str], name: str) -> int | None:
     """Return a query parameter as a non-negative integer, or None if it is missing or invalid."""
     text = parameters.get(name, "")
-    return int(text) if text.isascii() and text.isdigit() and len(text) <= _DIGITS and int(text) <= paths.LAST else None
+    return (
+        int(text)
+        if text.isascii() and text.isdigit() and len(text) <= _MAX_DIGITS and int(text) <= paths.MAX_TIMESTAMP
+        else None
+    )

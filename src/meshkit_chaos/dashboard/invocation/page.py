@@ -8,25 +8,25 @@ from typing import Final
 
 from msgspec import Struct
 
+from meshkit_chaos.dashboard.data_sources import DataSources
 from meshkit_chaos.dashboard.shared import paths
-from meshkit_chaos.dashboard.shared.wording import minute
-from meshkit_chaos.dashboard.sources import Sources
-from meshkit_chaos.history.model import InvocationResults, PastInvocation, PastObjective, PastRun, PastScenario
-from meshkit_chaos.judge.phrases import say, say_time
+from meshkit_chaos.dashboard.shared.display_formats import format_minute
+from meshkit_chaos.history.data_model import InvocationResults, PastInvocation, PastObjective, PastRun, PastScenario
 from meshkit_chaos.judge.verdict import VerdictName
-from meshkit_chaos.report.wording import ENVIRONMENT, SIMULATED, URGENCY
+from meshkit_chaos.report.wording import ENVIRONMENT_STATES, SIMULATED_NOTE, URGENCY
+from meshkit_chaos.text_formatting import format_duration, format_measured_time
 
-BLOCKS_BYTES: Final = 120_000
+MAX_DETAILED_BYTES: Final = 120_000
 """The maximum total size of the scenarios that are shown with their runs."""
-LINES_BYTES: Final = 110_000
+MAX_BRIEF_BYTES: Final = 110_000
 """The maximum total size of the scenarios that are shown as a single line each."""
-_LINE: Final = 270
-_RUN: Final = 490
-_OBJECTIVE: Final = 390
+_LINE_BYTES: Final = 270
+_RUN_BYTES: Final = 490
+_OBJECTIVE_BYTES: Final = 390
 """The approximate sizes of the markup, excluding text."""
 
 
-class ObjectiveLine(Struct, frozen=True, kw_only=True):
+class ObjectiveRow(Struct, frozen=True, kw_only=True):
     """The verdict and the measured time of one objective in a run, for display."""
 
     name: str
@@ -36,7 +36,7 @@ class ObjectiveLine(Struct, frozen=True, kw_only=True):
     informational: bool
 
 
-class RunLine(Struct, frozen=True, kw_only=True):
+class RunRow(Struct, frozen=True, kw_only=True):
     """One run and its objectives, as listed on the page of an invocation."""
 
     run: str
@@ -46,10 +46,10 @@ class RunLine(Struct, frozen=True, kw_only=True):
     environment: str
     seed: int
     invalidated: str
-    objectives: tuple[ObjectiveLine, ...]
+    objectives: tuple[ObjectiveRow, ...]
 
 
-class ScenarioBlock(Struct, frozen=True, kw_only=True):
+class ScenarioSection(Struct, frozen=True, kw_only=True):
     """The result and the runs of one scenario, as shown on the page of an invocation."""
 
     anchor: str
@@ -60,7 +60,7 @@ class ScenarioBlock(Struct, frozen=True, kw_only=True):
     sentence: str
     flaky: bool
     set_aside: bool
-    runs: tuple[RunLine, ...]
+    runs: tuple[RunRow, ...]
 
 
 class InvocationPage(Struct, frozen=True, kw_only=True):
@@ -79,91 +79,103 @@ class InvocationPage(Struct, frozen=True, kw_only=True):
     dirty: bool
     subject: tuple[tuple[str, str], ...]
     lost: tuple[str, ...]
-    blocks: tuple[ScenarioBlock, ...]
-    lines: tuple[ScenarioBlock, ...] = ()
+    blocks: tuple[ScenarioSection, ...]
+    lines: tuple[ScenarioSection, ...] = ()
     left_out: int = 0
 
 
-def invocation_page(invocation: PastInvocation, results: Sequence[PastScenario], *, here: str) -> InvocationPage:
+def build_invocation_page(invocation: PastInvocation, results: Sequence[PastScenario], *, here: str) -> InvocationPage:
     """Build the values for the page of an invocation, with the worst results first."""
     ordered = sorted(results, key=lambda one: (URGENCY[one.verdict], one.scenario))
     with_result = {one.scenario for one in results}
-    whole = _fitting([_weight(one) for one in ordered], BLOCKS_BYTES)
-    short = _fitting([_LINE + 3 * len(one.title) + 3 * len(one.scenario) for one in ordered[whole:]], LINES_BYTES)
+    detailed = _count_fitting([_estimate_section_bytes(one) for one in ordered], MAX_DETAILED_BYTES)
+    brief = _count_fitting(
+        [_LINE_BYTES + 3 * len(one.title) + 3 * len(one.scenario) for one in ordered[detailed:]], MAX_BRIEF_BYTES
+    )
     return InvocationPage(
         invocation=invocation.invocation,
-        when=minute(invocation.at),
+        when=format_minute(invocation.at),
         verdict=invocation.verdict,
         sentence=invocation.sentence,
-        environment=ENVIRONMENT[invocation.environment],
-        simulated=SIMULATED if any(one.simulated for one in results) else "",
+        environment=ENVIRONMENT_STATES[invocation.environment],
+        simulated=SIMULATED_NOTE if any(one.simulated for one in results) else "",
         dirty=invocation.environment == "dirty",
         subject=tuple(sorted(invocation.subject.items())),
         lost=tuple(name for name in invocation.announced if name not in with_result),
-        blocks=tuple(_block(one, here=here) for one in ordered[:whole]),
-        lines=tuple(_block(one, here=here) for one in ordered[whole : whole + short]),
-        left_out=len(ordered) - whole - short,
+        blocks=tuple(_build_scenario_section(one, here=here) for one in ordered[:detailed]),
+        lines=tuple(_build_scenario_section(one, here=here) for one in ordered[detailed : detailed + brief]),
+        left_out=len(ordered) - detailed - brief,
     )
 
 
-def _fitting(weights: Sequence[int], most: int) -> int:
+def _count_fitting(sizes: Sequence[int], max_bytes: int) -> int:
     """Return how many of the leading items fit into ``max_bytes`` together."""
-    return sum(held <= most for held in accumulate(weights))
+    return sum(total <= max_bytes for total in accumulate(sizes))
 
 
-def _weight(one: PastScenario) -> int:
+def _estimate_section_bytes(result: PastScenario) -> int:
     """Estimate the size of a scenario with its runs in the HTML page, in bytes."""
-    sizes = (len(objective.name) + len(objective.sentence) + _OBJECTIVE for run in one.runs for objective in run.objectives)
-    return _LINE + 3 * len(one.title) + len(one.sentence) + len(one.runs) * _RUN + sum(sizes)
+    sizes = (
+        len(objective.name) + len(objective.sentence) + _OBJECTIVE_BYTES for run in result.runs for objective in run.objectives
+    )
+    return _LINE_BYTES + 3 * len(result.title) + len(result.sentence) + len(result.runs) * _RUN_BYTES + sum(sizes)
 
 
-def _block(one: PastScenario, *, here: str) -> ScenarioBlock:
-    return ScenarioBlock(
-        anchor=paths.anchor(one.scenario),
-        scenario=one.scenario,
-        href=paths.relative(paths.scenario(one.scenario), here=here),
-        title=one.title or one.scenario,
-        verdict=one.verdict,
-        sentence=one.sentence,
-        flaky=one.flaky,
-        set_aside=not one.counts,
-        runs=tuple(_run(run, here=here) for run in one.runs),
+def _build_scenario_section(result: PastScenario, *, here: str) -> ScenarioSection:
+    return ScenarioSection(
+        anchor=paths.scenario_anchor(result.scenario),
+        scenario=result.scenario,
+        href=paths.relative(paths.scenario_page(result.scenario), here=here),
+        title=result.title or result.scenario,
+        verdict=result.verdict,
+        sentence=result.sentence,
+        flaky=result.flaky,
+        set_aside=not result.counts,
+        runs=tuple(_build_run_row(run, here=here) for run in result.runs),
     )
 
 
-def _run(run: PastRun, *, here: str) -> RunLine:
-    return RunLine(
+def _build_run_row(run: PastRun, *, here: str) -> RunRow:
+    return RunRow(
         run=run.run,
-        href=paths.relative(paths.run(run.run), here=here),
+        href=paths.relative(paths.run_page(run.run), here=here),
         verdict=run.verdict,
         outcome=run.outcome,
         environment=run.environment,
         seed=run.seed,
         invalidated=run.invalidated,
-        objectives=tuple(_objective(one) for one in run.objectives),
+        objectives=tuple(_build_objective_row(one) for one in run.objectives),
     )
 
 
-def _objective(one: PastObjective) -> ObjectiveLine:
+def _build_objective_row(objective: PastObjective) -> ObjectiveRow:
     took = ""
-    if one.lo is not None:
-        took = say_time(one.lo, one.hi)
-        took += f" , limit {say(one.limit)}" if one.limit is not None else ""
-    return ObjectiveLine(name=one.name, verdict=one.verdict, sentence=one.sentence, took=took, informational=one.informational)
+    if objective.lo is not None:
+        took = format_measured_time(objective.lo, objective.hi)
+        took += f" , limit {format_duration(objective.limit)}" if objective.limit is not None else ""
+    return ObjectiveRow(
+        name=objective.name,
+        verdict=objective.verdict,
+        sentence=objective.sentence,
+        took=took,
+        informational=objective.informational,
+    )
 
 
-def invocation_text(sources: Sources, here: str, name: str, parameters: Mapping[str, str]) -> str | None:
+def render_invocation_page(sources: DataSources, here: str, name: str, parameters: Mapping[str, str]) -> str | None:
     """Render the page of the invocation with the id ``name`` as HTML, or return None if it does not exist."""
     del parameters
     found = sources.reader.invocation(name)
     if found is None:
         return None
-    return invocation_page_text(sources, here, found)
+    return render_loaded_invocation(sources, here, found)
 
 
-def invocation_page_text(sources: Sources, here: str, found: InvocationResults) -> str:
+def render_loaded_invocation(sources: DataSources, here: str, results: InvocationResults) -> str:
     """Render the page of an invocation as HTML, from results that are already loaded."""
-    made = invocation_page(*found, here=here)
+    view = build_invocation_page(*results, here=here)
     grid_link = paths.relative(paths.GRID, here=here)
-    kept = paths.evidence(found[0].invocation, here=here) if sources.settings.served else ""
-    return sources.page("invocation.html.j2", here=here, title=made.sentence, invocation=made, evidence=kept, grid=grid_link)
+    evidence_link = paths.evidence_url(results[0].invocation, here=here) if sources.settings.served else ""
+    return sources.page(
+        "invocation.html.j2", here=here, title=view.sentence, invocation=view, evidence=evidence_link, grid=grid_link
+    )

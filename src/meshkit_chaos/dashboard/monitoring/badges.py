@@ -10,21 +10,21 @@ from typing import Final
 
 from markupsafe import Markup, escape
 
-from meshkit_chaos.dashboard.monitoring.latest_results import Latest, Shown
-from meshkit_chaos.dashboard.readiness.release_status import STATUS_TONES, STATUS_WORDS
-from meshkit_chaos.dashboard.readiness.view import Readiness, ReadinessCell
-from meshkit_chaos.dashboard.shared.wording import day
-from meshkit_chaos.gate.evidence import SLACK
-from meshkit_chaos.judge.phrases import at_least, at_most, counted
+from meshkit_chaos.dashboard.monitoring.latest_results import Latest, VerdictOrMissing
+from meshkit_chaos.dashboard.readiness.readiness_table import Readiness, ReadinessCell
+from meshkit_chaos.dashboard.readiness.release_status import STATUS_LABELS, STATUS_TONES
+from meshkit_chaos.dashboard.shared.display_formats import format_day
+from meshkit_chaos.gate.evidence import CLOCK_TOLERANCE
 from meshkit_chaos.judge.verdict import VerdictName
-from meshkit_chaos.report.escape import clipped, one_line
-from meshkit_chaos.report.wording import SYMBOL, WORD
+from meshkit_chaos.report.text_escaping import one_line, truncate
+from meshkit_chaos.report.wording import VERDICT_LABELS, VERDICT_SYMBOLS
 from meshkit_chaos.scenario.names import same_name
 from meshkit_chaos.slo import Duration
+from meshkit_chaos.text_formatting import format_count, format_lower_bound, format_upper_bound
 
 CONTENT_TYPE: Final = "image/svg+xml"
 UNKNOWN: Final = "unknown"
-_WAIVED: Final = "◇"
+_WAIVED_SYMBOL: Final = "◇"
 _COLOURS: Final[dict[VerdictName, str]] = {
     "pass": "#1a6b34",
     "fail": "#b3261e",
@@ -33,44 +33,48 @@ _COLOURS: Final[dict[VerdictName, str]] = {
     "not-run": "#565c66",
 }
 """The background colour for each verdict. Each has a contrast ratio of at least 5.5 with white."""
-_LETTER: Final = 7.2
-_LONGEST: Final = 60
+_CHAR_WIDTH: Final = 7.2
+_MAX_TEXT_LENGTH: Final = 60
 
 
-def scenario_badge(one: Latest | None, *, name: str, now: int, fresh: Duration) -> str:
+def render_scenario_badge(result: Latest | None, *, name: str, now: int, max_age: Duration) -> str:
     """Render an SVG badge for the newest result of a scenario.
 
     A pass that is older than ``max_age`` or dated in the future is shown as stale, and is not green.
     """
-    if one is None:
-        return badge(name, UNKNOWN, "not-run")
-    if one.verdict == "missing":
-        return badge(one.scenario, "missing", "not-run")
-    if one.verdict == "pass" and (one.at is None or not -SLACK.ns <= now - one.at <= fresh.ns):
-        return badge(one.scenario, f"stale, passed {day(one.at or 0)}", "inconclusive")
-    return badge(one.scenario, WORD[one.verdict].lower() + _time(one), one.verdict)
+    if result is None:
+        return render_badge(name, UNKNOWN, "not-run")
+    if result.verdict == "missing":
+        return render_badge(result.scenario, "missing", "not-run")
+    if result.verdict == "pass" and (result.at is None or not -CLOCK_TOLERANCE.ns <= now - result.at <= max_age.ns):
+        return render_badge(result.scenario, f"stale, passed {format_day(result.at or 0)}", "inconclusive")
+    return render_badge(result.scenario, VERDICT_LABELS[result.verdict].lower() + _time_suffix(result), result.verdict)
 
 
-def _time(one: Latest) -> str:
+def _time_suffix(result: Latest) -> str:
     """Format the time of the objective that is slowest relative to its limit, such as " in ≤2 s". Empty if untimed."""
-    if not one.took:
+    if not result.took:
         return ""
-    slowest = max(one.took, key=lambda took: (took.hi is None, (took.hi or took.lo) / (took.limit or 1)))
-    return f" in >{at_least(slowest.lo)}" if slowest.hi is None else f" in ≤{at_most(slowest.hi)}"
+    slowest = max(result.took, key=lambda took: (took.hi is None, (took.hi or took.lo) / (took.limit or 1)))
+    return f" in >{format_lower_bound(slowest.lo)}" if slowest.hi is None else f" in ≤{format_upper_bound(slowest.hi)}"
 
 
-def module_badge(readiness: Readiness, module: str) -> str:
+def render_module_badge(readiness: Readiness, module: str) -> str:
     """Render an SVG badge for the status of a module in the newest release."""
     cell = next((row.cells[0] for row in readiness.rows if same_name(row.module, module) and row.cells), None)
-    return badge(module, UNKNOWN, "not-run") if cell is None else badge(module, _status_words(cell), STATUS_TONES[cell.status])
+    return (
+        render_badge(module, UNKNOWN, "not-run")
+        if cell is None
+        else render_badge(module, _status_label(cell), STATUS_TONES[cell.status])
+    )
 
 
-def _status_words(cell: ReadinessCell) -> str:
+def _status_label(cell: ReadinessCell) -> str:
     """Return the lower-case display name of a cell's status."""
-    return STATUS_WORDS[cell.status].lower()
+    return STATUS_LABELS[cell.status].lower()
 
 
-def release_badge(readiness: Readiness, release: str = "", *, closed: bool = False) -> str:
+def render_release_badge(readiness: Readiness, release: str = "", *, gate_closed: bool = False) -> str:
     """Render an SVG badge that shows whether a release, by default the newest, is ready.
 
     ``gate_closed`` is true if the gate blocks the newest release.
@@ -78,30 +82,35 @@ def release_badge(readiness: Readiness, release: str = "", *, closed: bool = Fal
     names = [name for name, _ in readiness.releases]
     wanted = release or (names[0] if names else "")
     if wanted not in names or not readiness.rows:
-        return badge(wanted or "release", UNKNOWN, "not-run")
+        return render_badge(wanted or "release", UNKNOWN, "not-run")
     summary = readiness.summaries[names.index(wanted)]
     if summary.bad:
-        return badge(wanted, f"{counted(summary.bad, 'scenario')} not passing", "fail")
+        return render_badge(wanted, f"{format_count(summary.bad, 'scenario')} not passing", "fail")
     if untested := len(readiness.untested) + len(readiness.watched):
-        return badge(wanted, f"{counted(untested, 'module')} untested", "not-run")
-    if closed and wanted == names[0]:
-        return badge(wanted, "the gate is not open", "inconclusive")
+        return render_badge(wanted, f"{format_count(untested, 'module')} untested", "not-run")
+    if gate_closed and wanted == names[0]:
+        return render_badge(wanted, "the gate is not open", "inconclusive")
     if summary.nights.unsteady:
-        return badge(wanted, summary.words, "inconclusive")
+        return render_badge(wanted, summary.words, "inconclusive")
     return (
-        badge(wanted, summary.words, STATUS_TONES["waived"], sign=_WAIVED) if summary.waived else badge(wanted, "ready", "pass")
+        render_badge(wanted, summary.words, STATUS_TONES["waived"], symbol=_WAIVED_SYMBOL)
+        if summary.waived
+        else render_badge(wanted, "ready", "pass")
     )
 
 
-def badge(label: str, said: str, tone: Shown, *, sign: str = "") -> str:
+def render_badge(label: str, message: str, tone: VerdictOrMissing, *, symbol: str = "") -> str:
     """Render an SVG badge with a label on the left and a coloured message on the right.
 
     ``symbol`` replaces the default symbol for the ``tone``.
     """
     verdict: VerdictName = "not-run" if tone == "missing" else tone
-    left, right = clipped(one_line(label), _LONGEST), clipped(f"{sign or SYMBOL[verdict]} {one_line(said)}", _LONGEST)
-    first, second = _width(left), _width(right)
-    whole = first + second
+    left, right = (
+        truncate(one_line(label), _MAX_TEXT_LENGTH),
+        truncate(f"{symbol or VERDICT_SYMBOLS[verdict]} {one_line(message)}", _MAX_TEXT_LENGTH),
+    )
+    left_width, right_width = _estimate_width(left), _estimate_width(right)
+    total_width = left_width + right_width
     return str(
         Markup(
             '<svg xmlns="http://www.w3.org/2000/svg" width="{whole}" height="20" viewBox="0 0 {whole} 20" role="img" '
@@ -110,20 +119,20 @@ def badge(label: str, said: str, tone: Shown, *, sign: str = "") -> str:
             '<g fill="#fff" font-family="Verdana,DejaVu Sans,Geneva,sans-serif" font-size="11" text-anchor="middle">'
             '<text x="{left_at}" y="14">{left}</text><text x="{right_at}" y="14">{right}</text></g></svg>\n'
         ).format(
-            whole=whole,
+            whole=total_width,
             label=escape(f"{left}: {right}"),
-            first=first,
-            second=second,
+            first=left_width,
+            second=right_width,
             colour=_COLOURS[verdict],
             left=left,
             right=right,
-            left_at=first / 2,
-            right_at=first + second / 2,
+            left_at=left_width / 2,
+            right_at=left_width + right_width / 2,
         )
     )
 
 
-def _width(text: str) -> int:
+def _estimate_width(text: str) -> int:
     """Estimate the width of a badge field in pixels, including padding. East Asian characters count double."""
-    wide = sum(2 if ord(one) > 0x2E7F else 1 for one in text)
-    return round(wide * _LETTER) + 12
+    columns = sum(2 if ord(one) > 0x2E7F else 1 for one in text)
+    return round(columns * _CHAR_WIDTH) + 12

@@ -10,12 +10,12 @@ from typing import Literal
 
 from msgspec import Struct
 
-from meshkit_chaos.history.cells import slowness
-from meshkit_chaos.history.clusters import deciding_result, with_failing_cluster
-from meshkit_chaos.history.model import Ask, OverviewReader, PastInvocation, PastObjective, PastScenario
+from meshkit_chaos.history.cluster_results import deciding_result, with_failing_cluster
+from meshkit_chaos.history.data_model import OverviewReader, PastInvocation, PastObjective, PastScenario, ResultQuery
+from meshkit_chaos.history.result_cells import slowness_key
 from meshkit_chaos.judge.verdict import VerdictName
 
-Shown = VerdictName | Literal["missing"]
+VerdictOrMissing = VerdictName | Literal["missing"]
 
 
 class Took(Struct, frozen=True, kw_only=True):
@@ -43,7 +43,7 @@ class Latest(Struct, frozen=True, kw_only=True):
     severity: str
     owner: str
     modules: tuple[str, ...]
-    verdict: Shown
+    verdict: VerdictOrMissing
     at: int | None = None
     invocation: str = ""
     passed: int | None = None
@@ -51,27 +51,31 @@ class Latest(Struct, frozen=True, kw_only=True):
     took: tuple[Took, ...] = ()
 
 
-def latest(reader: OverviewReader, held: Sequence[PastInvocation]) -> tuple[Latest, ...]:
+def load_latest_results(reader: OverviewReader, invocations: Sequence[PastInvocation]) -> tuple[Latest, ...]:
     """Return the current status of every scenario in the history, sorted by name.
 
     ``invocations`` holds the newest invocations, newest first, and determines which scenarios were scheduled.
     """
-    counted = {one.scenario: deciding_result(with_failing_cluster(reader, [one])) for one in reader.results(Ask(newest=1))}
-    passed = {one.scenario: one.at for one in reader.results(Ask(verdicts=("pass",), newest=1))}
+    deciding = {
+        one.scenario: deciding_result(with_failing_cluster(reader, [one])) for one in reader.results(ResultQuery(newest=1))
+    }
+    passed = {one.scenario: one.at for one in reader.results(ResultQuery(verdicts=("pass",), newest=1))}
     announced: dict[str, int] = {}
-    for past in held:
+    for past in invocations:
         announced |= {name: past.at for name in past.announced if name not in announced}
-    left = {(cell.invocation, cell.scenario) for cell in reader.cells([one.invocation for one in held])}
-    newest = {(past.invocation, name) for past in held for name in past.announced if past.at == announced[name]}
-    lost = {name for _, name in newest - left}
+    with_result = {(cell.invocation, cell.scenario) for cell in reader.cells([one.invocation for one in invocations])}
+    newest = {(past.invocation, name) for past in invocations for name in past.announced if past.at == announced[name]}
+    lost = {name for _, name in newest - with_result}
     known = {one.scenario: one for one in reader.known()}
     return tuple(
-        _latest(name, known.get(name), counted.get(name), passed.get(name), lost=name in lost)
+        _build_status(name, known.get(name), deciding.get(name), passed.get(name), lost=name in lost)
         for name in sorted({*known, *announced})
     )
 
 
-def _latest(name: str, known: PastScenario | None, result: PastScenario | None, passed: int | None, *, lost: bool) -> Latest:
+def _build_status(
+    name: str, known: PastScenario | None, result: PastScenario | None, passed: int | None, *, lost: bool
+) -> Latest:
     """Build the current status of one scenario from its deciding ``result`` and the time of its last pass.
 
     ``lost`` is true if the newest invocation that scheduled the scenario left no result.
@@ -88,22 +92,27 @@ def _latest(name: str, known: PastScenario | None, result: PastScenario | None, 
         invocation=result.invocation if result else "",
         passed=passed,
         flaky=result.flaky if result else False,
-        took=_took(result) if result and not lost else (),
+        took=_slowest_times(result) if result and not lost else (),
     )
 
 
-def _took(result: PastScenario) -> tuple[Took, ...]:
+def _slowest_times(result: PastScenario) -> tuple[Took, ...]:
     """Return the slowest time of each objective across the valid runs of a result."""
     slowest: dict[str, PastObjective] = {}
     for run in result.runs:
-        for one in run.objectives:
-            if one.lo is not None and not run.invalidated and _slowness(one) > _slowness(slowest.get(one.name)):
-                slowest[one.name] = one
+        for objective in run.objectives:
+            if (
+                objective.lo is not None
+                and not run.invalidated
+                and _slowness_key(objective) > _slowness_key(slowest.get(objective.name))
+            ):
+                slowest[objective.name] = objective
     return tuple(
-        Took(objective=name, verdict=one.verdict, lo=one.lo or 0, hi=one.hi, limit=one.limit) for name, one in slowest.items()
+        Took(objective=name, verdict=objective.verdict, lo=objective.lo or 0, hi=objective.hi, limit=objective.limit)
+        for name, objective in slowest.items()
     )
 
 
-def _slowness(one: PastObjective | None) -> tuple[bool, float, float]:
+def _slowness_key(objective: PastObjective | None) -> tuple[bool, float, float]:
     """Return a sort key that orders objective results from fastest to slowest, with None first."""
-    return (False, -1.0, -1.0) if one is None else slowness(one.lo, one.hi, one.limit)
+    return (False, -1.0, -1.0) if objective is None else slowness_key(objective.lo, objective.hi, objective.limit)

@@ -12,16 +12,16 @@ from typing import Final, get_args
 from msgspec import Struct
 
 from meshkit_chaos.dashboard.monitoring.latest_results import Latest
+from meshkit_chaos.dashboard.readiness.readiness_table import Readiness
 from meshkit_chaos.dashboard.readiness.release_status import WORST_FIRST
-from meshkit_chaos.dashboard.readiness.view import Readiness
-from meshkit_chaos.dashboard.shared.environments import EnvironmentClassState
-from meshkit_chaos.dashboard.shared.nights import NightColumn
-from meshkit_chaos.deliver.action import Became
+from meshkit_chaos.dashboard.shared.environment_states import EnvironmentClassState
+from meshkit_chaos.dashboard.shared.night_columns import NightColumn
 from meshkit_chaos.judge.verdict import EnvironmentName, VerdictName
+from meshkit_chaos.notify.delivery_types import DisplayState
 
 CONTENT_TYPE: Final = "text/plain; version=0.0.4; charset=utf-8"
 VERDICTS: Final = (*get_args(VerdictName), "missing")
-_NS: Final = 10**9
+_NS_PER_SECOND: Final = 10**9
 _Sample = tuple[dict[str, str], float]
 
 
@@ -38,56 +38,60 @@ class MetricValues(Struct, frozen=True, kw_only=True):
     readiness: Readiness
     nights: tuple[NightColumn, ...] | None = None
     gate_open: bool | None = None
-    deliveries: dict[Became, int] = {}
+    deliveries: dict[DisplayState, int] = {}
 
 
-def exposition(known: MetricValues) -> str:
+def render_exposition(values: MetricValues) -> str:
     """Render all metrics in the Prometheus text format, with their HELP and TYPE lines."""
     out: list[str] = []
-    for name, about, samples in _families(known):
+    for name, help_text, samples in _metric_families(values):
         family = f"meshkit_chaos_{name}"
-        lines = [f"{family}{_labels(labels)} {_number(value)}" for labels, value in samples]
+        lines = [f"{family}{_format_labels(labels)} {_format_sample_value(value)}" for labels, value in samples]
         if lines:
-            out += [f"# HELP {family} {about}", f"# TYPE {family} gauge", *lines]
+            out += [f"# HELP {family} {help_text}", f"# TYPE {family} gauge", *lines]
     return "\n".join(out) + "\n"
 
 
 _Family = tuple[str, str, Iterable[_Sample]]
 
 
-def _families(known: MetricValues) -> Iterable[_Family]:
+def _metric_families(values: MetricValues) -> Iterable[_Family]:
     """Yield the name, help text and samples of every metric."""
-    yield "build_info", "The version of meshkit-chaos.", [({"version": known.version}, 1)]
-    yield "newest_invocation_timestamp_seconds", "The start time of the newest invocation.", _instants([({}, known.newest)])
-    yield from _scenario_families(known.scenarios)
+    yield "build_info", "The version of meshkit-chaos.", [({"version": values.version}, 1)]
+    yield (
+        "newest_invocation_timestamp_seconds",
+        "The start time of the newest invocation.",
+        _timestamp_samples([({}, values.newest)]),
+    )
+    yield from _scenario_families(values.scenarios)
     yield (
         "environment_state",
         "1 for the state in which the newest run left each environment class.",
         [
             ({"environment_class": one.environment_class, "state": state}, one.state == state)
-            for one in known.environments
+            for one in values.environments
             for state in get_args(EnvironmentName)
         ],
     )
-    yield from _release_families(known.readiness)
-    if known.nights is not None:
+    yield from _release_families(values.readiness)
+    if values.nights is not None:
         yield (
             "nights_missed",
             "The number of recent scheduled nightly runs that did not take place.",
-            [({}, _missed(known.nights))],
+            [({}, _count_missed(values.nights))],
         )
-        overdue = not known.nights or known.nights[0].missing
+        overdue = not values.nights or values.nights[0].missing
         yield (
             "night_overdue",
             "1 if the last scheduled nightly run did not take place within its grace period.",
             [({}, overdue)],
         )
-    if known.gate_open is not None:
-        yield "gate_open", "1 if the gate is open for the newest build.", [({}, known.gate_open)]
+    if values.gate_open is not None:
+        yield "gate_open", "1 if the gate is open for the newest build.", [({}, values.gate_open)]
     yield (
         "deliveries_recent",
         "The number of recent messages and tickets, by delivery state.",
-        [({"state": state}, known.deliveries.get(state, 0)) for state in get_args(Became)] if known.deliveries else [],
+        [({"state": state}, values.deliveries.get(state, 0)) for state in get_args(DisplayState)] if values.deliveries else [],
     )
 
 
@@ -113,14 +117,14 @@ def _scenario_families(scenarios: Sequence[Latest]) -> Iterable[_Family]:
     yield (
         "scenario_last_result_timestamp_seconds",
         "The start time of each scenario's newest valid result.",
-        _instants([({"scenario": one.scenario}, one.at) for one in scenarios]),
+        _timestamp_samples([({"scenario": one.scenario}, one.at) for one in scenarios]),
     )
     yield (
         "scenario_last_pass_timestamp_seconds",
         "The start time of each scenario's newest pass. Absent if it never passed.",
-        _instants([({"scenario": one.scenario}, one.passed) for one in scenarios]),
+        _timestamp_samples([({"scenario": one.scenario}, one.passed) for one in scenarios]),
     )
-    yield "scenario_flaky", "1 if the newest result passed although some of its runs failed.", _flaky(scenarios)
+    yield "scenario_flaky", "1 if the newest result passed although some of its runs failed.", _flaky_samples(scenarios)
     timed = [({"scenario": one.scenario, "objective": took.objective}, took) for one in scenarios for took in one.took]
     yield (
         "objective_seconds",
@@ -132,19 +136,19 @@ def _scenario_families(scenarios: Sequence[Latest]) -> Iterable[_Family]:
             sample
             for labels, took in timed
             for sample in (
-                ({**labels, "bound": "lo"}, took.lo / _NS),
-                ({**labels, "bound": "hi"}, float("inf") if took.hi is None else took.hi / _NS),
+                ({**labels, "bound": "lo"}, took.lo / _NS_PER_SECOND),
+                ({**labels, "bound": "hi"}, float("inf") if took.hi is None else took.hi / _NS_PER_SECOND),
             )
         ],
     )
     yield (
         "objective_limit_seconds",
         "The limit that the recovery time was checked against.",
-        [(labels, took.limit / _NS) for labels, took in timed if took.limit is not None],
+        [(labels, took.limit / _NS_PER_SECOND) for labels, took in timed if took.limit is not None],
     )
 
 
-def _flaky(scenarios: Sequence[Latest]) -> list[_Sample]:
+def _flaky_samples(scenarios: Sequence[Latest]) -> list[_Sample]:
     """Return a metric sample for each scenario with a result, indicating whether that result was flaky."""
     return [({"scenario": one.scenario}, one.flaky) for one in scenarios if one.at is not None]
 
@@ -156,9 +160,9 @@ def _release_families(readiness: Readiness) -> Iterable[_Family]:
         "module_standing",
         "1 for the status of each module in the newest release.",
         [
-            ({"module": row.module, "release": newest, "standing": standing}, row.cells[0].status == standing)
+            ({"module": row.module, "release": newest, "standing": status}, row.cells[0].status == status)
             for row in readiness.rows
-            for standing in WORST_FIRST
+            for status in WORST_FIRST
             if row.cells
         ],
     )
@@ -169,26 +173,26 @@ def _release_families(readiness: Readiness) -> Iterable[_Family]:
     )
 
 
-def _missed(nights: Sequence[NightColumn]) -> int:
+def _count_missed(nights: Sequence[NightColumn]) -> int:
     return sum(night.missing for night in nights)
 
 
-def _instants(several: Iterable[tuple[dict[str, str], int | None]]) -> list[_Sample]:
+def _timestamp_samples(timestamps: Iterable[tuple[dict[str, str], int | None]]) -> list[_Sample]:
     """Convert labelled nanosecond timestamps into samples in seconds, omitting any that are None."""
-    return [(labels, at / _NS) for labels, at in several if at is not None]
+    return [(labels, at / _NS_PER_SECOND) for labels, at in timestamps if at is not None]
 
 
-def _labels(labels: dict[str, str]) -> str:
+def _format_labels(labels: dict[str, str]) -> str:
     """Format labels as ``{name="value",...}``, or return an empty string if there are none."""
-    pairs = ",".join(f'{name}="{_escaped(value)}"' for name, value in labels.items())
+    pairs = ",".join(f'{name}="{_escape_label_value(value)}"' for name, value in labels.items())
     return f"{{{pairs}}}" if pairs else ""
 
 
-def _escaped(value: str) -> str:
-    whole = value.encode("utf-8", "replace").decode("utf-8")
-    return whole.replace("\\", "\\\\").replace("\n", "\\n").replace('"', '\\"')
+def _escape_label_value(value: str) -> str:
+    valid = value.encode("utf-8", "replace").decode("utf-8")
+    return valid.replace("\\", "\\\\").replace("\n", "\\n").replace('"', '\\"')
 
 
-def _number(value: float) -> str:
+def _format_sample_value(value: float) -> str:
     """Format a number for Prometheus, with up to nine decimals, or as ``+Inf``."""
     return "+Inf" if value == float("inf") else f"{float(value):.9f}".rstrip("0").rstrip(".")

@@ -12,11 +12,11 @@ from math import inf
 
 from msgspec import Struct
 
-from meshkit_chaos.dashboard.changes.change_points import chance_of_slower
+from meshkit_chaos.dashboard.changes.change_points import slowdown_p_value
 from meshkit_chaos.dashboard.shared.releases import Release
-from meshkit_chaos.gate.exact_tests import Span, median
-from meshkit_chaos.history.model import Cell
-from meshkit_chaos.judge.phrases import counted, say_time
+from meshkit_chaos.gate.exact_statistics import TimeInterval, interval_median
+from meshkit_chaos.history.data_model import ResultCell
+from meshkit_chaos.text_formatting import format_count, format_measured_time
 
 
 class Median(Struct, frozen=True, kw_only=True):
@@ -33,12 +33,12 @@ class Median(Struct, frozen=True, kw_only=True):
     @property
     def words(self) -> str:
         """The median interval, formatted for display."""
-        return say_time(self.lo, self.hi)
+        return format_measured_time(self.lo, self.hi)
 
     @property
-    def counted(self) -> str:
+    def text_with_count(self) -> str:
         """The formatted median followed by the number of results, which may be small for an old release."""
-        return f"{self.words} ({counted(self.results, 'result')})"
+        return f"{self.words} ({format_count(self.results, 'result')})"
 
     @property
     def slowness(self) -> tuple[float, int]:
@@ -62,16 +62,18 @@ class MedianTimes(Struct, frozen=True, kw_only=True):
     @property
     def sentence(self) -> str:
         """A sentence that compares this release's median with the previous and the best release."""
-        parts = [f"{self.objective}: {self.own.words}, the median of {counted(self.own.results, 'result')}"]
+        parts = [f"{self.objective}: {self.own.words}, the median of {format_count(self.own.results, 'result')}"]
         if self.before is not None:
-            parts.append(f"{'significantly slower than ' if self.slower else ''}{self.before.release}: {self.before.counted}")
+            parts.append(
+                f"{'significantly slower than ' if self.slower else ''}{self.before.release}: {self.before.text_with_count}"
+            )
         if self.best is not None and self.before is not None and self.best.release != self.before.release:
-            parts.append(f"best {self.best.release}: {self.best.counted}")
+            parts.append(f"best {self.best.release}: {self.best.text_with_count}")
         return "; ".join(parts)
 
 
-def median_times(
-    columns: Sequence[Sequence[Cell]], held: Sequence[Release], column: int, *, level: float
+def compare_median_times(
+    columns: Sequence[Sequence[ResultCell]], releases: Sequence[Release], column: int, *, level: float
 ) -> MedianTimes | None:
     """Compare the median time of the release at index ``column`` with earlier releases. None if it has no times.
 
@@ -81,36 +83,38 @@ def median_times(
     if not columns[column]:
         return None
     newest = columns[column][0]
-    timed = [(one.name, _spans(cells, newest)) for one, cells in zip(held[column:], columns[column:], strict=True)]
-    own, *earlier = [(_median(name, spans), spans) for name, spans in timed if spans]
+    timed = [
+        (one.name, _comparable_times(cells, newest)) for one, cells in zip(releases[column:], columns[column:], strict=True)
+    ]
+    own, *earlier = [(_compute_median(name, spans), spans) for name, spans in timed if spans]
     before, old = earlier[0] if earlier else (None, [])
     return MedianTimes(
         objective=newest.slowest,
         own=own[0],
         before=before,
         best=min((one for one, _ in earlier), key=lambda one: one.slowness, default=None),
-        slower=before is not None and _apart(own[0], before) and chance_of_slower(old, own[1]) <= level,
+        slower=before is not None and _is_entirely_above(own[0], before) and slowdown_p_value(old, own[1]) <= level,
     )
 
 
-def _apart(own: Median, before: Median) -> bool:
+def _is_entirely_above(current: Median, previous: Median) -> bool:
     """Return whether the whole interval of the current median lies above the previous median."""
-    return before.hi is not None and own.lo > before.hi
+    return previous.hi is not None and current.lo > previous.hi
 
 
-def _alike(cell: Cell, newest: Cell) -> bool:
+def _is_comparable(cell: ResultCell, newest: ResultCell) -> bool:
     """Return whether two results have the same injection window, slowest objective and environment class."""
-    struck = cell.window == newest.window
-    return struck and cell.slowest == newest.slowest and cell.environment_class == newest.environment_class
+    same_window = cell.window == newest.window
+    return same_window and cell.slowest == newest.slowest and cell.environment_class == newest.environment_class
 
 
-def _spans(cells: Sequence[Cell], newest: Cell) -> list[Span]:
+def _comparable_times(cells: Sequence[ResultCell], newest: ResultCell) -> list[TimeInterval]:
     """Return the time intervals of the results that are comparable with the newest result."""
-    return [Span(cell.lo, cell.hi) for cell in cells if cell.lo is not None and _alike(cell, newest)]
+    return [TimeInterval(cell.lo, cell.hi) for cell in cells if cell.lo is not None and _is_comparable(cell, newest)]
 
 
-def _median(release: str, spans: Sequence[Span]) -> Median:
+def _compute_median(release: str, spans: Sequence[TimeInterval]) -> Median:
     """Compute the median interval of a release's times."""
-    upper = median(spans, upper=True)
+    upper = interval_median(spans, upper=True)
     hi = None if upper == inf else int(upper)
-    return Median(release=release, lo=int(median(spans, upper=False)), hi=hi, results=len(spans))
+    return Median(release=release, lo=int(interval_median(spans, upper=False)), hi=hi, results=len(spans))

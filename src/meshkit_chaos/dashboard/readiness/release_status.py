@@ -13,23 +13,23 @@ from typing import Final, Literal, NamedTuple
 
 from msgspec import Struct
 
-from meshkit_chaos.dashboard.changes.blame import since_last_pass
-from meshkit_chaos.dashboard.changes.change_points import FALSE_ALARMS
-from meshkit_chaos.dashboard.readiness.median_times import MedianTimes, median_times
-from meshkit_chaos.dashboard.readiness.recent_nights import may_be_luck
+from meshkit_chaos.dashboard.changes.change_points import FALSE_ALARM_RATE
+from meshkit_chaos.dashboard.changes.suspect_builds import find_failure_streak
+from meshkit_chaos.dashboard.readiness.branch_flakiness import passes_may_be_luck
+from meshkit_chaos.dashboard.readiness.median_times import MedianTimes, compare_median_times
 from meshkit_chaos.dashboard.readiness.waivers import NO_WAIVERS, Waiver, Waivers
 from meshkit_chaos.dashboard.shared import paths
+from meshkit_chaos.dashboard.shared.display_formats import build_compare_url, format_day, format_time_suffix, short_build_name
 from meshkit_chaos.dashboard.shared.releases import Release
-from meshkit_chaos.dashboard.shared.wording import compare_link, day, short_build, took_words
-from meshkit_chaos.gate.evidence import SLACK
-from meshkit_chaos.history.clusters import cluster_of, series_of
-from meshkit_chaos.history.model import Cell, PastInvocation, PastScenario
+from meshkit_chaos.gate.evidence import CLOCK_TOLERANCE
+from meshkit_chaos.history.cluster_results import cluster_of, cluster_series
+from meshkit_chaos.history.data_model import PastInvocation, PastScenario, ResultCell
 from meshkit_chaos.judge.verdict import VerdictName
 from meshkit_chaos.slo import Duration
 
 Status = Literal["regressed", "fail", "undecided", "missing", "stale", "waived", "pass"]
 WORST_FIRST: Final[tuple[Status, ...]] = ("regressed", "fail", "undecided", "missing", "stale", "waived", "pass")
-STATUS_WORDS: Final[dict[Status, str]] = {
+STATUS_LABELS: Final[dict[Status, str]] = {
     "regressed": "Regressed",
     "fail": "Fails",
     "undecided": "Inconclusive",
@@ -57,16 +57,16 @@ STATUS_TONES: Final[dict[Status, VerdictName]] = {
     "pass": "pass",
 }
 """The verdict whose symbol and colour each status uses."""
-ACCEPTED: Final[frozenset[Status]] = frozenset({"pass", "waived"})
+NON_BLOCKING: Final[frozenset[Status]] = frozenset({"pass", "waived"})
 """The statuses that do not block a release."""
 RECENT_RESULTS: Final = 10
 """The number of newest results from which a scenario's recent failures are counted."""
-UNSTEADY_FAILURES: Final = 2
+FLAKY_FAILURES: Final = 2
 """The number of recent failures from which a passing scenario is flaky. A single failure may be an outlier."""
 _WAIVABLE: Final[frozenset[Status]] = frozenset({"regressed", "fail", "undecided"})
 
 
-class BuildOnDay(Struct, frozen=True, kw_only=True):
+class BuildLink(Struct, frozen=True, kw_only=True):
     """The build and the day of a result, with a link to that result."""
 
     build: str
@@ -93,8 +93,8 @@ class ScenarioStatus(Struct, frozen=True, kw_only=True):
     branch: str = ""
     nights: int = 0
     lately: str = ""
-    first_bad: BuildOnDay | None = None
-    last_good: BuildOnDay | None = None
+    first_bad: BuildLink | None = None
+    last_good: BuildLink | None = None
     compare: str = ""
     waiver: Waiver | None = None
     note: str = ""
@@ -108,22 +108,22 @@ class StatusReason(NamedTuple):
 
     status: Status
     sentence: str
-    result: Cell | None = None
+    result: ResultCell | None = None
 
 
-class _Line(NamedTuple):
+class _InvocationGroup(NamedTuple):
     """Invocations that are evaluated together, newest first, and the set of their ids."""
 
     invocations: tuple[PastInvocation, ...]
     names: frozenset[str]
 
 
-def _line(invocations: Sequence[PastInvocation]) -> _Line:
+def _make_group(invocations: Sequence[PastInvocation]) -> _InvocationGroup:
     """Wrap invocations in a group that also holds the set of their ids."""
-    return _Line(tuple(invocations), frozenset(one.invocation for one in invocations))
+    return _InvocationGroup(tuple(invocations), frozenset(one.invocation for one in invocations))
 
 
-class ReleaseStatus:
+class StatusEvaluator:
     """An evaluator for the status of any scenario in any release, which is identified by its zero-based column.
 
     ``cells`` holds the results by scenario, newest first. ``compare`` is a URL template with ``{last}`` and ``{first}``, or
@@ -133,190 +133,204 @@ class ReleaseStatus:
 
     def __init__(
         self,
-        held: Sequence[Release],
-        cells: Mapping[str, Sequence[Cell]],
+        releases: Sequence[Release],
+        cells: Mapping[str, Sequence[ResultCell]],
         *,
         key: str,
         now: int,
-        fresh: Duration,
+        max_age: Duration,
         here: str,
         compare: str = "",
         waivers: Waivers = NO_WAIVERS,
     ) -> None:
-        self._held, self._cells = held, cells
-        self._whole = [_line(release.invocations) for release in held]
-        self._names = [line.names for line in self._whole]
-        self._invocations = {one.invocation: one for release in held for one in release.invocations}
+        self._held, self._cells = releases, cells
+        self._release_groups = [_make_group(release.invocations) for release in releases]
+        self._names = [group.names for group in self._release_groups]
+        self._invocations = {one.invocation: one for release in releases for one in release.invocations}
         self._subjects = {name: one.subject for name, one in self._invocations.items()}
-        self._branches = key == "branch"
-        self._level = FALSE_ALARMS / max(1, len(cells) * len(held))
-        self._now, self._fresh, self._here, self._compare, self._waivers = now, fresh, here, compare, waivers
-        self._lines = [self._lines_of(release) for release in held]
+        self._by_branch = key == "branch"
+        self._level = FALSE_ALARM_RATE / max(1, len(cells) * len(releases))
+        self._now, self._max_age, self._here, self._compare, self._waivers = now, max_age, here, compare, waivers
+        self._lines = [self._group_by_branch(release) for release in releases]
 
-    def of(self, column: int, known: PastScenario) -> ScenarioStatus:
+    def scenario_status(self, column: int, known: PastScenario) -> ScenarioStatus:
         """Return the status of the scenario of ``known`` in the release at index ``column``."""
-        every = self._cells.get(known.scenario, ())
-        judged = self._judged(column, known.scenario, every)
-        waiver = self._waiver(column, known.scenario, every, judged)
-        series = self._series(every, judged.result)
-        bad, good, nights = self._turn(series, judged)
+        results = self._cells.get(known.scenario, ())
+        reason = self._evaluate_release(column, known.scenario, results)
+        waiver = self._find_waiver(column, known.scenario, results, reason)
+        series = self._relevant_results(results, reason.result)
+        bad, good, nights = self._find_streak(series, reason)
         return ScenarioStatus(
             scenario=known.scenario,
             title=known.title or known.scenario,
-            status="waived" if waiver is not None else judged.status,
-            sentence=judged.sentence,
-            href=paths.relative(paths.scenario(known.scenario), here=self._here),
+            status="waived" if waiver is not None else reason.status,
+            sentence=reason.sentence,
+            href=paths.relative(paths.scenario_page(known.scenario), here=self._here),
             owner=known.owner,
             severity=known.severity,
-            since=day(bad.at) if bad is not None else "",
-            branch=self._branch(judged.result) if judged.result is not None else "",
+            since=format_day(bad.at) if bad is not None else "",
+            branch=self._branch_of(reason.result) if reason.result is not None else "",
             nights=nights,
-            lately=self._lately(series, judged, nights),
-            first_bad=self._sight(bad),
-            last_good=self._sight(good),
-            compare=self._link(bad, good),
+            lately=self._describe_recent_failures(series, reason, nights),
+            first_bad=self._link_to_build(bad),
+            last_good=self._link_to_build(good),
+            compare=self._compare_url(bad, good),
             waiver=waiver,
-            note="" if waiver is not None else self._note(known.scenario, judged),
-            simulated=judged.result is not None and judged.result.simulated,
-            watched=judged.result is not None and judged.result.watched,
-            times=median_times([self._timed(names, every) for names in self._names], self._held, column, level=self._level),
+            note="" if waiver is not None else self._describe_ended_waiver(known.scenario, reason),
+            simulated=reason.result is not None and reason.result.simulated,
+            watched=reason.result is not None and reason.result.watched,
+            times=compare_median_times(
+                [self._timed_results(names, results) for names in self._names], self._held, column, level=self._level
+            ),
         )
 
-    def _lines_of(self, release: Release) -> dict[str, _Line]:
+    def _group_by_branch(self, release: Release) -> dict[str, _InvocationGroup]:
         """Group a release's invocations by recently active branch. The result is empty if only one branch built it.
 
         Branches are evaluated separately because a pass on one does not make up for a failure on another.
         """
-        found: dict[str, list[PastInvocation]] = {}
-        for one in release.invocations:
-            found.setdefault(one.subject.get("branch", ""), []).append(one)
-        lately = {name: _line(ones) for name, ones in found.items() if self._now - ones[0].at <= self._fresh.ns}
-        return lately if len(found) > 1 else {}
+        grouped: dict[str, list[PastInvocation]] = {}
+        for invocation in release.invocations:
+            grouped.setdefault(invocation.subject.get("branch", ""), []).append(invocation)
+        recent = {
+            name: _make_group(invocations)
+            for name, invocations in grouped.items()
+            if self._now - invocations[0].at <= self._max_age.ns
+        }
+        return recent if len(grouped) > 1 else {}
 
-    def _judged(self, column: int, scenario: str, every: Sequence[Cell]) -> StatusReason:
+    def _evaluate_release(self, column: int, scenario: str, results: Sequence[ResultCell]) -> StatusReason:
         """Return a scenario's status across all branches of a release, or on one recent branch if that is worse."""
-        worst = self._judged_by(column, scenario, every, self._whole[column])
-        for branch, line in self._lines[column].items():
-            one = self._judged_by(column, scenario, every, line)
-            worse = WORST_FIRST.index(one.status) < WORST_FIRST.index(worst.status)
-            if worse and (one.result is not None or self._lost(line, scenario, every) is not None):
-                worst = one._replace(sentence=f"{one.sentence}, on {branch or 'no branch'}")
+        worst = self._evaluate_group(column, scenario, results, self._release_groups[column])
+        for branch, group in self._lines[column].items():
+            reason = self._evaluate_group(column, scenario, results, group)
+            worse = WORST_FIRST.index(reason.status) < WORST_FIRST.index(worst.status)
+            if worse and (reason.result is not None or self._find_lost_invocation(group, scenario, results) is not None):
+                worst = reason._replace(sentence=f"{reason.sentence}, on {branch or 'no branch'}")
         return worst
 
-    def _judged_by(self, column: int, scenario: str, every: Sequence[Cell], line: _Line) -> StatusReason:
+    def _evaluate_group(
+        self, column: int, scenario: str, results: Sequence[ResultCell], group: _InvocationGroup
+    ) -> StatusReason:
         """Return a scenario's status, with its reason, in one group of a release's invocations."""
-        mine = [cell for cell in every if cell.invocation in line.names and cell.counts]
-        failed = next((cell for cell in mine if cell.verdict == "fail" and self._same_build(cell, mine[0])), None)
+        in_group = [cell for cell in results if cell.invocation in group.names and cell.counts]
+        failed = next((cell for cell in in_group if cell.verdict == "fail" and self._is_same_build(cell, in_group[0])), None)
         if failed is not None:
-            before = self._passed_before(column, every, failed)
+            passed_before = self._has_earlier_pass(column, results, failed)
             where = f" in {cluster}" if (cluster := cluster_of(self._invocations[failed.invocation])) else ""
-            sentence = f"failed{where} on {day(failed.at)}{took_words(failed)}"
-            return StatusReason("regressed" if before else "fail", sentence, failed)
-        lost = self._lost(line, scenario, every)
+            sentence = f"failed{where} on {format_day(failed.at)}{format_time_suffix(failed)}"
+            return StatusReason("regressed" if passed_before else "fail", sentence, failed)
+        lost = self._find_lost_invocation(group, scenario, results)
         if lost is not None:
-            return StatusReason("missing", f"scheduled on {day(lost.at)}, but left no result")
-        if not mine:
+            return StatusReason("missing", f"scheduled on {format_day(lost.at)}, but left no result")
+        if not in_group:
             return StatusReason("missing", "no valid result")
-        newest = mine[0]
+        newest = in_group[0]
         if newest.verdict != "pass":
             return StatusReason("undecided", f"the newest result is {newest.verdict}", newest)
-        if newest.at - self._now > SLACK.ns:
+        if newest.at - self._now > CLOCK_TOLERANCE.ns:
             return StatusReason(
-                "stale", f"its pass is dated {day(newest.at)}, which is in the future; check the clocks", newest
+                "stale", f"its pass is dated {format_day(newest.at)}, which is in the future; check the clocks", newest
             )
-        if self._now - newest.at > self._fresh.ns and (column == 0 or self._branches):
-            return StatusReason("stale", f"last passed on {day(newest.at)}", newest)
-        return StatusReason("pass", f"passed on {day(newest.at)}" + (", flaky" if newest.flaky else ""), newest)
+        if self._now - newest.at > self._max_age.ns and (column == 0 or self._by_branch):
+            return StatusReason("stale", f"last passed on {format_day(newest.at)}", newest)
+        return StatusReason("pass", f"passed on {format_day(newest.at)}" + (", flaky" if newest.flaky else ""), newest)
 
-    def _lost(self, line: _Line, scenario: str, every: Sequence[Cell]) -> PastInvocation | None:
+    def _find_lost_invocation(
+        self, group: _InvocationGroup, scenario: str, results: Sequence[ResultCell]
+    ) -> PastInvocation | None:
         """Return the newest invocation that scheduled the scenario, if it left no result and no newer one has any."""
-        left = {cell.invocation for cell in every}
-        for one in line.invocations:
-            if one.invocation in left:
+        with_result = {cell.invocation for cell in results}
+        for invocation in group.invocations:
+            if invocation.invocation in with_result:
                 return None
-            if scenario in one.announced:
-                return one
+            if scenario in invocation.announced:
+                return invocation
         return None
 
-    def _passed_before(self, column: int, every: Sequence[Cell], failed: Cell) -> bool:
+    def _has_earlier_pass(self, column: int, results: Sequence[ResultCell], failed: ResultCell) -> bool:
         """Return whether the scenario passed in an earlier release or, when grouped by branch, earlier on its branch."""
-        names = self._names[column] if self._branches else frozenset().union(*self._names[column + 1 :])
-        earlier = (cell for cell in every if cell.counts and cell.at < failed.at and cell.invocation in names)
+        names = self._names[column] if self._by_branch else frozenset().union(*self._names[column + 1 :])
+        earlier = (cell for cell in results if cell.counts and cell.at < failed.at and cell.invocation in names)
         return any(cell.verdict == "pass" for cell in earlier)
 
-    def _same_build(self, cell: Cell, newest: Cell) -> bool:
+    def _is_same_build(self, cell: ResultCell, newest: ResultCell) -> bool:
         """Return whether two results tested the same build. Only a pass of another build makes up for a failure."""
-        one, other = self._subjects.get(cell.invocation, {}), self._subjects.get(newest.invocation, {})
-        return one.get("commit", cell.invocation) == other.get("commit", newest.invocation)
+        subject, newest_subject = self._subjects.get(cell.invocation, {}), self._subjects.get(newest.invocation, {})
+        return subject.get("commit", cell.invocation) == newest_subject.get("commit", newest.invocation)
 
-    def _waiver(self, column: int, scenario: str, every: Sequence[Cell], judged: StatusReason) -> Waiver | None:
+    def _find_waiver(self, column: int, scenario: str, results: Sequence[ResultCell], reason: StatusReason) -> Waiver | None:
         """Return the waiver for the scenario and build, if the gate used it after the build's last bad result."""
-        lines = (self._whole[column], *self._lines[column].values())
-        lost = any(self._lost(line, scenario, every) is not None for line in lines)
-        if judged.result is None or judged.status not in _WAIVABLE or lost:
+        groups = (self._release_groups[column], *self._lines[column].values())
+        lost = any(self._find_lost_invocation(group, scenario, results) is not None for group in groups)
+        if reason.result is None or reason.status not in _WAIVABLE or lost:
             return None
-        commit = self._commit(judged.result)
-        found = self._waivers.in_force.get((commit, scenario)) if commit else None
-        bad = [cell for cell in every if cell.counts and cell.verdict != "pass" and self._commit(cell) == commit]
-        return found if found is not None and all(cell.at <= found.decided for cell in bad) else None
+        commit = self._commit_of(reason.result)
+        waiver = self._waivers.in_force.get((commit, scenario)) if commit else None
+        bad = [cell for cell in results if cell.counts and cell.verdict != "pass" and self._commit_of(cell) == commit]
+        return waiver if waiver is not None and all(cell.at <= waiver.decided for cell in bad) else None
 
-    def _note(self, scenario: str, judged: StatusReason) -> str:
+    def _describe_ended_waiver(self, scenario: str, reason: StatusReason) -> str:
         """Explain why an earlier waiver for this scenario and build no longer applies. Empty if there was none."""
-        commit = self._commit(judged.result) if judged.result is not None and judged.status in _WAIVABLE else ""
+        commit = self._commit_of(reason.result) if reason.result is not None and reason.status in _WAIVABLE else ""
         return self._waivers.ended.get((commit, scenario), "") if commit else ""
 
-    def _series(self, every: Sequence[Cell], result: Cell | None) -> Sequence[Cell]:
+    def _relevant_results(self, results: Sequence[ResultCell], result: ResultCell | None) -> Sequence[ResultCell]:
         """Return the results that explain ``result``: its cluster's results for a failure in a cluster, otherwise all."""
         if result is None or result.verdict != "fail" or not cluster_of(failed := self._invocations[result.invocation]):
-            return every
-        names = {one.invocation for one in series_of(failed, list(self._invocations.values()))}
-        return [cell for cell in every if cell.invocation in names]
+            return results
+        names = {one.invocation for one in cluster_series(failed, list(self._invocations.values()))}
+        return [cell for cell in results if cell.invocation in names]
 
-    def _turn(self, every: Sequence[Cell], judged: StatusReason) -> tuple[Cell | None, Cell | None, int]:
+    def _find_streak(
+        self, results: Sequence[ResultCell], reason: StatusReason
+    ) -> tuple[ResultCell | None, ResultCell | None, int]:
         """Return the first bad result since the last pass, that pass, and the number of bad results since it.
 
         The search uses the branch of the deciding result, or all branches if the scenario never passed there.
         """
-        if judged.status == "pass":
+        if reason.status == "pass":
             return None, None, 0
-        counting = [cell for cell in every if cell.counts]
-        if judged.result is None or judged.status == "stale":
-            return None, next((cell for cell in counting if cell.verdict == "pass"), None), 0
-        branch = self._branch(judged.result)
-        result = judged.result
-        own = since_last_pass(result, [cell for cell in counting if self._branch(cell) == branch])
-        return own if own[1] is not None or self._branches else since_last_pass(result, counting)
+        valid = [cell for cell in results if cell.counts]
+        if reason.result is None or reason.status == "stale":
+            return None, next((cell for cell in valid if cell.verdict == "pass"), None), 0
+        branch = self._branch_of(reason.result)
+        result = reason.result
+        streak = find_failure_streak(result, [cell for cell in valid if self._branch_of(cell) == branch])
+        return streak if streak[1] is not None or self._by_branch else find_failure_streak(result, valid)
 
-    def _lately(self, every: Sequence[Cell], judged: StatusReason, nights: int) -> str:
+    def _describe_recent_failures(self, results: Sequence[ResultCell], reason: StatusReason, streak_length: int) -> str:
         """Describe how often the scenario failed recently, if a pass among the failures may be luck. Otherwise empty."""
-        result = judged.result
+        result = reason.result
         if result is None or result.verdict not in ("pass", "fail"):
             return ""
-        branch = self._branch(result)
-        own = (cell for cell in every if cell.counts and cell.at <= result.at and self._branch(cell) == branch)
-        line = list(islice(own, RECENT_RESULTS))
-        failed = sum(cell.verdict == "fail" for cell in line)
-        least = nights + 1 if result.verdict == "fail" else 1 if may_be_luck(line) else UNSTEADY_FAILURES
-        return f"{failed} of its last {len(line)} results failed" if failed >= least else ""
+        branch = self._branch_of(result)
+        on_branch = (cell for cell in results if cell.counts and cell.at <= result.at and self._branch_of(cell) == branch)
+        recent = list(islice(on_branch, RECENT_RESULTS))
+        failed = sum(cell.verdict == "fail" for cell in recent)
+        threshold = streak_length + 1 if result.verdict == "fail" else 1 if passes_may_be_luck(recent) else FLAKY_FAILURES
+        return f"{failed} of its last {len(recent)} results failed" if failed >= threshold else ""
 
-    def _timed(self, names: AbstractSet[str], every: Sequence[Cell]) -> list[Cell]:
+    def _timed_results(self, invocations: AbstractSet[str], results: Sequence[ResultCell]) -> list[ResultCell]:
         """Return the valid results of the given invocations that have a measured time."""
-        return [cell for cell in every if cell.counts and cell.lo is not None and cell.invocation in names]
+        return [cell for cell in results if cell.counts and cell.lo is not None and cell.invocation in invocations]
 
-    def _sight(self, cell: Cell | None) -> BuildOnDay | None:
+    def _link_to_build(self, cell: ResultCell | None) -> BuildLink | None:
         """Return the build, day and link of a result, or None if there is no result."""
         if cell is None:
             return None
-        href = paths.relative(paths.invocation(cell.invocation), here=self._here) + "#" + paths.anchor(cell.scenario)
-        return BuildOnDay(build=short_build(self._subjects.get(cell.invocation, {})), day=day(cell.at), href=href)
+        href = (
+            paths.relative(paths.invocation_page(cell.invocation), here=self._here) + "#" + paths.scenario_anchor(cell.scenario)
+        )
+        return BuildLink(build=short_build_name(self._subjects.get(cell.invocation, {})), day=format_day(cell.at), href=href)
 
-    def _commit(self, cell: Cell) -> str:
+    def _commit_of(self, cell: ResultCell) -> str:
         return self._subjects.get(cell.invocation, {}).get("commit", "")
 
-    def _branch(self, cell: Cell) -> str:
+    def _branch_of(self, cell: ResultCell) -> str:
         return self._subjects.get(cell.invocation, {}).get("branch", "")
 
-    def _link(self, bad: Cell | None, good: Cell | None) -> str:
+    def _compare_url(self, bad: ResultCell | None, good: ResultCell | None) -> str:
         """Return the link that compares the commits of the last good and the first bad result. It may be empty."""
-        first, last = (self._commit(cell) if cell is not None else "" for cell in (bad, good))
-        return compare_link(self._compare, last, first)
+        first, last = (self._commit_of(cell) if cell is not None else "" for cell in (bad, good))
+        return build_compare_url(self._compare, last, first)

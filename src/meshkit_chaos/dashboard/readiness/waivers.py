@@ -12,15 +12,15 @@ from typing import Final
 
 from msgspec import Struct
 
-from meshkit_chaos.dashboard.shared.wording import day, minute
-from meshkit_chaos.gate.decision import GOOD, Decision
-from meshkit_chaos.gate.log import Chain, LogEntry
+from meshkit_chaos.dashboard.shared.display_formats import format_day, format_minute
+from meshkit_chaos.gate.audit_log import LogEntry, VerifiedLog
+from meshkit_chaos.gate.decision import PASSING_CODES, Decision
 from meshkit_chaos.gate.overrides import Override, Overrides
-from meshkit_chaos.report.escape import one_line
+from meshkit_chaos.report.text_escaping import one_line
 
-Of = tuple[str, str]
+WaiverKey = tuple[str, str]
 """A commit and a scenario."""
-_Item = tuple[str, object, tuple[str, ...]]
+_DecisionItem = tuple[str, object, tuple[str, ...]]
 """An item of a gate decision: the scenario, the result code, and the ids of the overrides that were used."""
 
 
@@ -47,103 +47,110 @@ class Waiver(Struct, frozen=True, kw_only=True):
 class Waivers(Struct, frozen=True, kw_only=True):
     """The waivers by commit and scenario: those ``in_force``, and the reason for each one that has ``ended``."""
 
-    in_force: dict[Of, Waiver] = {}
-    ended: dict[Of, str] = {}
+    in_force: dict[WaiverKey, Waiver] = {}
+    ended: dict[WaiverKey, str] = {}
 
 
 NO_WAIVERS: Final = Waivers()
 
 
-class _Used(Struct, frozen=True, kw_only=True):
+class _UsedOverrides(Struct, frozen=True, kw_only=True):
     """The overrides that a gate decision needed for one scenario, as digests by id, with the time of the decision."""
 
     digests: dict[str, str]
     decided: int
 
 
-def waivers(chain: Chain | None, decision: Decision | None, overrides: Overrides, *, now: int) -> Waivers:
+def find_waivers(chain: VerifiedLog | None, decision: Decision | None, overrides: Overrides, *, now: int) -> Waivers:
     """Return the active and the ended waivers, from the gate log and the current decision on the newest build.
 
     An override that the current decision rejects gives no waiver, whatever the log contains. The rejection reason
     ``unprotected`` is ignored, because it only means that the dashboard did not read the file from a protected branch. The gate
     did, and the digest shows that the override is the same.
     """
-    used = _in_log(chain.entries) if chain is not None and not chain.problems else {}
+    used = _overrides_used_in_log(chain.entries) if chain is not None and not chain.problems else {}
     if decision is not None and (commit := decision.subject.get("commit", "")):
-        refused = {one.id for one in decision.overrides if one.refusal not in ("", "unprotected")}
-        used = {of: one for of, one in used.items() if of[0] != commit or refused.isdisjoint(one.digests)}
+        rejected = {use.id for use in decision.overrides if use.refusal not in ("", "unprotected")}
+        used = {key: use for key, use in used.items() if key[0] != commit or rejected.isdisjoint(use.digests)}
         items = [(item.scenario, item.code, item.overrides) for item in decision.items]
-        digests = {one.id: one.digest for one in decision.overrides if one.refusal == ""}
-        used |= {(commit, name): one for name, one in _used(items, digests, at=decision.at)}
-    granted = {one.id: one for one in overrides.entries}
+        digests = {use.id: use.digest for use in decision.overrides if use.refusal == ""}
+        used |= {(commit, name): use for name, use in _find_waived(items, digests, at=decision.at)}
+    granted = {use.id: use for use in overrides.entries}
     in_force, ended = {}, {}
-    for of, one in used.items():
-        problems = (_problem(granted.get(name), name, one, now=now, revoked=overrides.revoked) for name in one.digests)
+    for key, use in used.items():
+        problems = (
+            _explain_invalid_override(granted.get(name), name, use, now=now, revoked=overrides.revoked) for name in use.digests
+        )
         if problem := next(filter(None, problems), ""):
-            ended[of] = problem
+            ended[key] = problem
         else:
-            first_to_end = min((granted[name] for name in one.digests), key=lambda entry: entry.expires)
-            in_force[of] = _waiver(first_to_end, one)
+            earliest = min((granted[name] for name in use.digests), key=lambda entry: entry.expires)
+            in_force[key] = _build_waiver(earliest, use)
     return Waivers(in_force=in_force, ended=ended)
 
 
-def _in_log(entries: Iterable[LogEntry]) -> dict[Of, _Used]:
+def _overrides_used_in_log(entries: Iterable[LogEntry]) -> dict[WaiverKey, _UsedOverrides]:
     """Return the overrides that the last logged decision on each commit used, by commit and scenario."""
-    found: dict[str, dict[Of, _Used]] = {}
+    by_commit: dict[str, dict[WaiverKey, _UsedOverrides]] = {}
     for entry in entries:
         subject = entry.body.get("subject")
         commit = subject.get("commit") if isinstance(subject, dict) else None
         if entry.kind == "decision" and isinstance(commit, str) and commit:
-            found[commit] = {(commit, name): one for name, one in _used_in(entry)}
-    return {of: one for ones in found.values() for of, one in ones.items()}
+            by_commit[commit] = {(commit, name): one for name, one in _overrides_used_in_entry(entry)}
+    return {key: one for uses in by_commit.values() for key, one in uses.items()}
 
 
-def _used_in(entry: LogEntry) -> Iterator[tuple[str, _Used]]:
+def _overrides_used_in_entry(entry: LogEntry) -> Iterator[tuple[str, _UsedOverrides]]:
     """Yield each scenario that a logged decision waived, with the overrides that it used."""
     items = [
-        (str(item.get("scenario", "")), item.get("code"), _names(item.get("overrides"))) for item in entry.mappings("items")
+        (str(item.get("scenario", "")), item.get("code"), _parse_override_ids(item.get("overrides")))
+        for item in entry.mappings("items")
     ]
     uses = [one for one in entry.mappings("overrides") if one.get("refusal") == ""]
-    return _used(items, {str(one.get("id")): str(one.get("digest")) for one in uses}, at=entry.at)
+    return _find_waived(items, {str(one.get("id")): str(one.get("digest")) for one in uses}, at=entry.at)
 
 
-def _names(several: object) -> tuple[str, ...]:
+def _parse_override_ids(value: object) -> tuple[str, ...]:
     """Return a logged value as a tuple of override ids, which is empty if the value is not a list."""
-    return tuple(map(str, several)) if isinstance(several, list | tuple) else ()
+    return tuple(map(str, value)) if isinstance(value, list | tuple) else ()
 
 
-def _used(items: Iterable[_Item], digests: Mapping[str, str], *, at: int) -> Iterator[tuple[str, _Used]]:
+def _find_waived(
+    items: Iterable[_DecisionItem], digests: Mapping[str, str], *, at: int
+) -> Iterator[tuple[str, _UsedOverrides]]:
     """Yield the scenarios that met every requirement but needed overrides for at least one, with those overrides."""
-    by_scenario: dict[str, list[_Item]] = {}
-    for one in items:
-        by_scenario.setdefault(one[0], []).append(one)
-    for scenario, ones in by_scenario.items():
-        names = [name for _, code, several in ones if code == "waived" for name in several]
-        if scenario and names and all(code in GOOD for _, code, _ in ones) and all(name in digests for name in names):
-            yield scenario, _Used(digests={name: digests[name] for name in names}, decided=at)
+    by_scenario: dict[str, list[_DecisionItem]] = {}
+    for item in items:
+        by_scenario.setdefault(item[0], []).append(item)
+    for scenario, group in by_scenario.items():
+        names = [name for _, code, ids in group if code == "waived" for name in ids]
+        if scenario and names and all(code in PASSING_CODES for _, code, _ in group) and all(name in digests for name in names):
+            yield scenario, _UsedOverrides(digests={name: digests[name] for name in names}, decided=at)
 
 
-def _waiver(entry: Override, used: _Used) -> Waiver:
+def _build_waiver(override: Override, used: _UsedOverrides) -> Waiver:
     return Waiver(
-        id=one_line(entry.id),
-        who=one_line(f"requested by {entry.author}, approved by {entry.approver}"),
-        why=one_line(entry.reason),
-        accepts=str(entry.accept),
-        ticket=one_line(entry.ticket),
-        until=minute(entry.expires),
+        id=one_line(override.id),
+        who=one_line(f"requested by {override.author}, approved by {override.approver}"),
+        why=one_line(override.reason),
+        accepts=str(override.accept),
+        ticket=one_line(override.ticket),
+        until=format_minute(override.expires),
         decided=used.decided,
     )
 
 
-def _problem(found: Override | None, name: str, used: _Used, *, now: int, revoked: Mapping[str, str]) -> str:
+def _explain_invalid_override(
+    override: Override | None, name: str, used: _UsedOverrides, *, now: int, revoked: Mapping[str, str]
+) -> str:
     """Explain why an override that the gate used is no longer valid, or return an empty string if it still is."""
-    accepted = f"the gate accepted it on {day(used.decided)} with the override {one_line(name)}"
+    accepted = f"the gate accepted it on {format_day(used.decided)} with the override {one_line(name)}"
     if name in revoked:
         return f"{accepted}, which was revoked by {one_line(revoked[name])}"
-    if found is None:
+    if override is None:
         return f"{accepted}, which is not in the overrides file, so it may no longer apply"
-    if found.digest != used.digests[name]:
+    if override.digest != used.digests[name]:
         return f"{accepted}, which has been edited since"
-    if found.expires <= now:
-        return f"{accepted}, which expired on {day(found.expires)}"
-    return f"{accepted}, which is not active yet" if found.created > now else ""
+    if override.expires <= now:
+        return f"{accepted}, which expired on {format_day(override.expires)}"
+    return f"{accepted}, which is not active yet" if override.created > now else ""

@@ -9,11 +9,11 @@ from __future__ import annotations
 from msgspec import Struct
 
 from meshkit_chaos.campaign.results import Results
-from meshkit_chaos.history.evidence import digest
-from meshkit_chaos.history.logs import Logs
+from meshkit_chaos.history.evidence_files import digest
+from meshkit_chaos.history.member_logs import LogArchive
 from meshkit_chaos.journal.store import JOURNAL, SAMPLES
-from meshkit_chaos.judge.phrases import counted
-from meshkit_chaos.report.escape import one_line
+from meshkit_chaos.report.text_escaping import one_line
+from meshkit_chaos.text_formatting import format_count
 
 
 class EvidenceFile(Struct, frozen=True, kw_only=True):
@@ -27,27 +27,29 @@ class EvidenceFile(Struct, frozen=True, kw_only=True):
     digest: str
 
 
-def evidence_files_of(results: Results, run: str, logs: Logs | None) -> tuple[EvidenceFile, ...]:
+def list_evidence_files(results: Results, run: str, logs: LogArchive | None) -> tuple[EvidenceFile, ...]:
     """Return the journal, sample and log files of a run, or an empty tuple if it left no journal."""
     names = (verdict.run for verdict in results.verdict.runs)
     folder = next((folder for name, folder in zip(names, results.folders, strict=True) if name == run), None)
     if folder is None or not (folder / JOURNAL).is_file():
         return ()
     journal = (folder / JOURNAL).read_bytes()
-    kept = [EvidenceFile(name=JOURNAL, bytes=len(journal), digest=digest(journal))]
+    files = [EvidenceFile(name=JOURNAL, bytes=len(journal), digest=digest(journal))]
     blocks = [path for path in sorted((folder / SAMPLES).glob("*")) if path.is_file() and not path.is_symlink()]
     if blocks:
         size = sum(path.stat().st_size for path in blocks)
-        kept.append(
+        files.append(
             EvidenceFile(
-                name=f"{SAMPLES}/ ({counted(len(blocks), 'block')})", bytes=size, digest="each block is named after its digest"
+                name=f"{SAMPLES}/ ({format_count(len(blocks), 'block')})",
+                bytes=size,
+                digest="each block is named after its digest",
             )
         )
-    inside = "/".join(folder.parts[-3:])
-    return (*kept, *_logs(logs, inside))
+    relative_folder = "/".join(folder.parts[-3:])
+    return (*files, *_list_log_files(logs, relative_folder))
 
 
-def _logs(logs: Logs | None, folder: str) -> list[EvidenceFile]:
+def _list_log_files(logs: LogArchive | None, folder: str) -> list[EvidenceFile]:
     """Return the member log files that are stored under a run's directory."""
     found = logs.data if logs is not None else {}
     return [

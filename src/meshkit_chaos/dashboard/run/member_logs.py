@@ -14,23 +14,23 @@ from typing import Final
 from markupsafe import Markup
 from msgspec import Struct
 
-from meshkit_chaos.dashboard.run.log_lanes import Lane, lanes
-from meshkit_chaos.dashboard.run.log_lines import LogLine, MemberLog, RunClock, member_log
-from meshkit_chaos.history.logs import KeptFile, Logs
+from meshkit_chaos.dashboard.run.log_alignment import LogLine, MemberLog, RunClock, parse_member_log
+from meshkit_chaos.dashboard.run.log_volume_chart import Lane, draw_log_lanes
+from meshkit_chaos.history.member_logs import LogArchive, LogFileInfo
 from meshkit_chaos.journal.record import Record, fault_windows, phase_spans
-from meshkit_chaos.judge.phrases import counted, listed
-from meshkit_chaos.report.axis import TimeAxis
-from meshkit_chaos.report.escape import one_line
-from meshkit_chaos.report.narrative import clock as since_zero
-from meshkit_chaos.report.narrative import members_text
-from meshkit_chaos.report.run_drawings import axis_of
+from meshkit_chaos.report.chart_axes import TimeAxis
+from meshkit_chaos.report.event_descriptions import format_members
+from meshkit_chaos.report.event_descriptions import format_offset_fixed as since_zero
+from meshkit_chaos.report.run_charts import build_time_axis
+from meshkit_chaos.report.text_escaping import one_line
+from meshkit_chaos.text_formatting import format_count, format_list
 
 MAX_LINES: Final = 2_000
 MAX_BYTES: Final = 140_000
-_ROW: Final = 110  # per line, excluding its text
-_UNPLACED: Final = 50
-_NEAR: Final = (-(10**9), 5 * 10**9)  # from shortly before a fault to a while after
-_WORTH: Final = {"error": 3, "warning": 2, "info": 1, "": 1, "debug": 0}
+_ROW_MARKUP_BYTES: Final = 110  # per line, excluding its text
+_MAX_UNTIMED_LINES: Final = 50
+_NEAR_FAULT_NS: Final = (-(10**9), 5 * 10**9)  # from shortly before a fault to a while after
+_LEVEL_PRIORITY: Final = {"error": 3, "warning": 2, "info": 1, "": 1, "debug": 0}
 
 
 class LogRow(Struct, frozen=True, kw_only=True):
@@ -62,7 +62,7 @@ class RunLogs(Struct, frozen=True, kw_only=True):
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class _Said:
+class _TimedLine:
     """A log line with its member and its time on the run's clock."""
 
     at: int
@@ -70,7 +70,7 @@ class _Said:
     line: LogLine
 
 
-def run_logs(record: Record, logs: Logs, *, folder: str) -> RunLogs | None:
+def build_run_logs(record: Record, logs: LogArchive, *, folder: str) -> RunLogs | None:
     """Build the log chart and the log table of a run, or return None if no member logs are stored.
 
     ``folder`` is the run's directory, relative to the results.
@@ -79,38 +79,41 @@ def run_logs(record: Record, logs: Logs, *, folder: str) -> RunLogs | None:
     started = record.started
     if not files or started is None:
         return None
-    axis = axis_of(record)
+    axis = build_time_axis(record)
     clock = RunClock(started=record.entries[0].t, ended=record.entries[-1].t, wall=started.wall_ns)
-    read = {one.name: member_log(logs.data[one.name], clock) for one in files if one.name in logs.data}
-    of_file = {one.name: one for one in files}
-    said = [
-        _Said(at=line.at, member=of_file[name].member, line=line)
-        for name, log in read.items()
+    parsed = {one.name: parse_member_log(logs.data[one.name], clock) for one in files if one.name in logs.data}
+    by_name = {one.name: one for one in files}
+    timed = [
+        _TimedLine(at=line.at, member=by_name[name].member, line=line)
+        for name, log in parsed.items()
         for line in log.lines
         if line.at is not None
     ]
-    unplaced = [(of_file[name].member, line) for name, log in read.items() for line in log.lines if line.at is None]
-    chosen = _chosen(said, _instants(record))
+    untimed = [(by_name[name].member, line) for name, log in parsed.items() for line in log.lines if line.at is None]
+    chosen = _select_lines(timed, _fault_times(record))
     members = tuple(dict.fromkeys(one.member for one in files))
     windows = fault_windows(record)
     return RunLogs(
-        lanes=lanes(
+        lanes=draw_log_lanes(
             [
-                Lane(member=name, lines=tuple((one.at, one.line.level) for one in said if one.member == name))
+                Lane(member=name, lines=tuple((one.at, one.line.level) for one in timed if one.member == name))
                 for name in members
             ],
             axis=axis,
             windows=[(one.intended, axis.end if one.reverted is None else one.reverted) for one in windows],
         ),
         members=tuple(one_line(name) for name in members),
-        rows=tuple(row for _, row in sorted([*_rows(chosen, axis), *_marks(record, axis)], key=lambda pair: pair[0])),
-        unplaced=tuple(_row(None, member, line, axis) for member, line in unplaced[:_UNPLACED]),
-        shown=_shown(len(chosen), len(said)),
-        notes=(*_notes(files, read, of_file), *_unplaced_note(len(unplaced))),
+        rows=tuple(
+            row
+            for _, row in sorted([*_build_line_rows(chosen, axis), *_build_event_rows(record, axis)], key=lambda pair: pair[0])
+        ),
+        unplaced=tuple(_build_line_row(None, member, line, axis) for member, line in untimed[:_MAX_UNTIMED_LINES]),
+        shown=_describe_shown_count(len(chosen), len(timed)),
+        notes=(*_describe_log_limitations(files, parsed, by_name), *_describe_untimed_lines(len(untimed))),
     )
 
 
-def _instants(record: Record) -> tuple[int, ...]:
+def _fault_times(record: Record) -> tuple[int, ...]:
     """Return the sorted times at which each injection and revert of the run started and finished."""
     return tuple(
         sorted(
@@ -122,41 +125,41 @@ def _instants(record: Record) -> tuple[int, ...]:
     )
 
 
-def _chosen(said: Sequence[_Said], instants: Sequence[int]) -> list[_Said]:
+def _select_lines(lines: Sequence[_TimedLine], fault_times: Sequence[int]) -> list[_TimedLine]:
     """Select the log lines that fit on the page, preferring errors, warnings and lines near a fault."""
 
-    def worth(one: _Said) -> tuple[int, int]:
+    def priority(entry: _TimedLine) -> tuple[int, int]:
         """Return a sort key that puts severe lines and lines near a fault first."""
-        distance, near = _from_nearest(one.at, instants)
-        return -(_WORTH[one.line.level] + 2 * near), distance
+        distance, near = _distance_to_fault(entry.at, fault_times)
+        return -(_LEVEL_PRIORITY[entry.line.level] + 2 * near), distance
 
-    chosen: list[_Said] = []
-    left = MAX_BYTES
-    for one in sorted(said, key=worth):
-        left -= _ROW + len(one.line.text.encode("utf-8", "replace"))
-        if left < 0 or len(chosen) == MAX_LINES:
+    chosen: list[_TimedLine] = []
+    remaining = MAX_BYTES
+    for entry in sorted(lines, key=priority):
+        remaining -= _ROW_MARKUP_BYTES + len(entry.line.text.encode("utf-8", "replace"))
+        if remaining < 0 or len(chosen) == MAX_LINES:
             break
-        chosen.append(one)
+        chosen.append(entry)
     return chosen
 
 
-def _from_nearest(at: int, instants: Sequence[int]) -> tuple[int, bool]:
+def _distance_to_fault(at: int, fault_times: Sequence[int]) -> tuple[int, bool]:
     """Return the distance from a time to the nearest of the sorted ``fault_times``, and whether it is near a fault."""
-    place = bisect_left(instants, at)
-    distance = min((abs(at - one) for one in instants[max(0, place - 1) : place + 1]), default=0)
-    before = bisect_right(instants, at - _NEAR[0]) - 1
-    return distance, before >= 0 and at - instants[before] <= _NEAR[1]
+    index = bisect_left(fault_times, at)
+    distance = min((abs(at - one) for one in fault_times[max(0, index - 1) : index + 1]), default=0)
+    before = bisect_right(fault_times, at - _NEAR_FAULT_NS[0]) - 1
+    return distance, before >= 0 and at - fault_times[before] <= _NEAR_FAULT_NS[1]
 
 
-def _rows(chosen: Iterable[_Said], axis: TimeAxis) -> list[tuple[tuple[int, int], LogRow]]:
+def _build_line_rows(lines: Iterable[_TimedLine], axis: TimeAxis) -> list[tuple[tuple[int, int], LogRow]]:
     """Build a table row for each log line, paired with its chronological sort key."""
-    return [((one.at, 1), _row(one.at, one.member, one.line, axis)) for one in chosen]
+    return [((one.at, 1), _build_line_row(one.at, one.member, one.line, axis)) for one in lines]
 
 
-def _row(at: int | None, member: str, line: LogLine, axis: TimeAxis) -> LogRow:
+def _build_line_row(at: int | None, member: str, line: LogLine, axis: TimeAxis) -> LogRow:
     """Build the table row for one log line. ``at`` is None for a line without a timestamp."""
     return LogRow(
-        at="" if at is None else _seconds(at, axis),
+        at="" if at is None else _format_offset(at, axis),
         when="" if at is None else since_zero(at, axis.zero),
         member=one_line(member),
         level=line.level,
@@ -164,69 +167,73 @@ def _row(at: int | None, member: str, line: LogLine, axis: TimeAxis) -> LogRow:
     )
 
 
-def _marks(record: Record, axis: TimeAxis) -> list[tuple[tuple[int, int], LogRow]]:
+def _build_event_rows(record: Record, axis: TimeAxis) -> list[tuple[tuple[int, int], LogRow]]:
     """Build table rows, with sort keys, for the start of each phase and for each injection and revert.
 
     These rows sort before log lines with the same time.
     """
     marks = [(span.start, f"phase {span.phase}") for span in phase_spans(record)]
     for window in fault_windows(record):
-        name = f"{window.fault} {members_text(window.members)}"
+        name = f"{window.fault} {format_members(window.members)}"
         marks.append((window.intended, f"{name} injected"))
         marks += [(window.reverted, f"{name} reverted")] if window.reverted is not None else []
     return [
         (
             (at, 0),
-            LogRow(at=_seconds(at, axis), when=since_zero(at, axis.zero), member="", level="", text=one_line(text), mark=True),
+            LogRow(
+                at=_format_offset(at, axis), when=since_zero(at, axis.zero), member="", level="", text=one_line(text), mark=True
+            ),
         )
         for at, text in marks
     ]
 
 
-def _seconds(at: int, axis: TimeAxis) -> str:
+def _format_offset(at: int, axis: TimeAxis) -> str:
     """Format a time as seconds since the zero of the axis, with three decimals."""
     return f"{(at - axis.zero) / 1e9:.3f}"
 
 
-def _shown(shown: int, of: int) -> str:
+def _describe_shown_count(shown: int, total: int) -> str:
     """Describe how many of the log lines are shown."""
-    if shown == of:
-        return f"all {counted(of, 'line')}"
-    return f"{shown} of {of} lines; errors, warnings and lines near a fault are chosen first"
+    if shown == total:
+        return f"all {format_count(total, 'line')}"
+    return f"{shown} of {total} lines; errors, warnings and lines near a fault are chosen first"
 
 
-def _unplaced_note(count: int) -> tuple[str, ...]:
+def _describe_untimed_lines(count: int) -> tuple[str, ...]:
     """Return a note about the number of lines without a timestamp, or no note if there are none."""
     if not count:
         return ()
-    rest = f"; the first {_UNPLACED} are shown" if count > _UNPLACED else ""
-    return (f"{counted(count, 'line')} without a recognised timestamp, which cannot be placed on the timeline{rest}",)
+    rest = f"; the first {_MAX_UNTIMED_LINES} are shown" if count > _MAX_UNTIMED_LINES else ""
+    return (f"{format_count(count, 'line')} without a recognised timestamp, which cannot be placed on the timeline{rest}",)
 
 
-def _notes(files: Sequence[KeptFile], read: Mapping[str, MemberLog], of_file: Mapping[str, KeptFile]) -> list[str]:
+def _describe_log_limitations(
+    files: Sequence[LogFileInfo], parsed: Mapping[str, MemberLog], by_name: Mapping[str, LogFileInfo]
+) -> list[str]:
     """Return notes about log files that are unavailable, truncated or binary, or whose time zone was inferred."""
     notes = [
-        f"{listed(_name(one) for one in files if one.why == why)}: not available, because {why}"
+        f"{format_list(_log_file_name(one) for one in files if one.why == why)}: not available, because {why}"
         for why in dict.fromkeys(one.why for one in files if one.why)
     ]
     cut = [one for one in files if not one.why and one.kept < one.bytes]
     if cut:
-        kept, of = sum(one.kept for one in cut), sum(one.bytes for one in cut)
-        notes.append(f"only the last {kept} of {of} bytes of {listed(map(_name, cut))} are stored")
-    truncated = [_name(one) for one in files if one.truncated]
-    notes += [f"the run stored only the end of {listed(truncated)}"] if truncated else []
-    binary = [_name(of_file[name]) for name, log in read.items() if log.binary]
-    notes += [f"{listed(binary)}: binary data, not shown"] if binary else []
-    for moved in sorted({log.moved for log in read.values() if log.moved}):
-        hours, minutes = divmod(abs(moved) // (60 * 10**9), 60)
-        which = listed([_name(of_file[name]) for name, log in read.items() if log.moved == moved])
+        kept, total = sum(one.kept for one in cut), sum(one.bytes for one in cut)
+        notes.append(f"only the last {kept} of {total} bytes of {format_list(map(_log_file_name, cut))} are stored")
+    truncated = [_log_file_name(one) for one in files if one.truncated]
+    notes += [f"the run stored only the end of {format_list(truncated)}"] if truncated else []
+    binary = [_log_file_name(by_name[name]) for name, log in parsed.items() if log.binary]
+    notes += [f"{format_list(binary)}: binary data, not shown"] if binary else []
+    for offset in sorted({log.zone_offset for log in parsed.values() if log.zone_offset}):
+        hours, minutes = divmod(abs(offset) // (60 * 10**9), 60)
+        names = format_list([_log_file_name(by_name[name]) for name, log in parsed.items() if log.zone_offset == offset])
         notes.append(
-            f"timestamps in {which} have no time zone; they are read as "
-            f"UTC{'+' if moved > 0 else '−'}{hours:02}:{minutes:02}, the zone of the run"
+            f"timestamps in {names} have no time zone; they are read as "
+            f"UTC{'+' if offset > 0 else '−'}{hours:02}:{minutes:02}, the zone of the run"
         )
     return notes
 
 
-def _name(one: KeptFile) -> str:
+def _log_file_name(file: LogFileInfo) -> str:
     """Return the name of a log file relative to the run's ``logs`` directory."""
-    return one_line(one.name.partition("/logs/")[2])
+    return one_line(file.name.partition("/logs/")[2])

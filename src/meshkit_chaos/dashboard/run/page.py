@@ -10,19 +10,19 @@ from collections.abc import Iterator, Mapping
 from msgspec import Struct, structs
 
 from meshkit_chaos.campaign.results import Results
-from meshkit_chaos.dashboard.run.evidence_files import EvidenceFile, evidence_files_of
-from meshkit_chaos.dashboard.run.member_logs import RunLogs, run_logs
+from meshkit_chaos.dashboard.data_sources import DataSources
+from meshkit_chaos.dashboard.run.evidence_files import EvidenceFile, list_evidence_files
+from meshkit_chaos.dashboard.run.member_logs import RunLogs, build_run_logs
 from meshkit_chaos.dashboard.shared import paths
+from meshkit_chaos.dashboard.shared.display_formats import format_minute
 from meshkit_chaos.dashboard.shared.runs_in_progress import RunInProgress
-from meshkit_chaos.dashboard.shared.wording import minute
-from meshkit_chaos.dashboard.sources import Sources
-from meshkit_chaos.history.logs import Logs
-from meshkit_chaos.history.model import InvocationResults, PastRun, PastScenario
+from meshkit_chaos.history.data_model import InvocationResults, PastRun, PastScenario
+from meshkit_chaos.history.member_logs import LogArchive
 from meshkit_chaos.journal.record import Record
-from meshkit_chaos.judge.phrases import say
 from meshkit_chaos.judge.verdict import Verdict
-from meshkit_chaos.report.model import InvocationReport, run_report
-from meshkit_chaos.report.view import RunView, run_views
+from meshkit_chaos.report.html_view_models import RunView, build_run_views
+from meshkit_chaos.report.report_data import InvocationReport, build_run_report
+from meshkit_chaos.text_formatting import format_duration
 
 
 class TimedObjective(Struct, frozen=True, kw_only=True):
@@ -64,46 +64,48 @@ class RunPage(Struct, frozen=True, kw_only=True):
     timed: tuple[TimedObjective, ...]
 
 
-def run_page(
+def build_run_page(
     result: PastScenario,
     run: PastRun,
     results: Results | None,
     *,
     here: str,
     missing: str = "",
-    logs: Logs | None = None,
+    logs: LogArchive | None = None,
     no_logs: str = "",
-    kept: tuple[EvidenceFile, ...] = (),
+    files: tuple[EvidenceFile, ...] = (),
 ) -> RunPage:
     """Build the values for the page of one run.
 
     ``results`` belong to the run's invocation, whose evidence must still be unpacked. ``logs`` holds the logs of all members in
     that invocation. ``missing`` and ``no_logs`` give the reason if either is unavailable.
     """
-    found = _found(results, run.run) if results is not None else None
+    found = _find_record(results, run.run) if results is not None else None
     return RunPage(
         run=run.run,
         scenario=result.scenario,
         title=result.title or result.scenario,
-        scenario_href=paths.relative(paths.scenario(result.scenario), here=here),
-        invocation_href=paths.relative(paths.invocation(result.invocation), here=here) + "#" + paths.anchor(result.scenario),
-        when=minute(result.at),
+        scenario_href=paths.relative(paths.scenario_page(result.scenario), here=here),
+        invocation_href=paths.relative(paths.invocation_page(result.invocation), here=here)
+        + "#"
+        + paths.scenario_anchor(result.scenario),
+        when=format_minute(result.at),
         verdict=run.verdict,
         subject=tuple(sorted(result.subject.items())),
         invalidated=run.invalidated,
-        view=_view(*found) if found is not None else None,
+        view=_build_run_view(*found) if found is not None else None,
         missing=missing or "the evidence bundle of this run is not available",
-        logs=run_logs(found[1], logs, folder=found[2]) if found is not None and logs is not None else None,
+        logs=build_run_logs(found[1], logs, folder=found[2]) if found is not None and logs is not None else None,
         no_logs=no_logs or "No member logs are stored for this run.",
-        kept=kept,
+        kept=files,
         timed=tuple(
             TimedObjective(
                 name=objective.name,
-                lo=_seconds(objective.lo),
-                hi="" if objective.hi is None else _seconds(objective.hi),
-                took=_took(objective.lo, objective.hi),
-                limit="" if objective.limit is None else _seconds(objective.limit),
-                said="" if objective.limit is None else say(objective.limit),
+                lo=_format_seconds(objective.lo),
+                hi="" if objective.hi is None else _format_seconds(objective.hi),
+                took=_format_seconds_range(objective.lo, objective.hi),
+                limit="" if objective.limit is None else _format_seconds(objective.limit),
+                said="" if objective.limit is None else format_duration(objective.limit),
             )
             for objective in run.objectives
             if objective.lo is not None
@@ -111,40 +113,40 @@ def run_page(
     )
 
 
-def _found(results: Results, run: str) -> tuple[Results, Record, str, Verdict] | None:
+def _find_record(results: Results, run: str) -> tuple[Results, Record, str, Verdict] | None:
     """Return the results with a run's record, relative directory and verdict, or None if the run has no record."""
-    every = zip(results.records, results.folders, results.verdict.runs, strict=True)
+    entries = zip(results.records, results.folders, results.verdict.runs, strict=True)
     return next(
         (
             (results, record, "/".join(folder.parts[-3:]), verdict)
-            for record, folder, verdict in every
+            for record, folder, verdict in entries
             if verdict.run == run and record is not None
         ),
         None,
     )
 
 
-def _view(results: Results, record: Record, folder: str, verdict: Verdict) -> RunView:
+def _build_run_view(results: Results, record: Record, folder: str, verdict: Verdict) -> RunView:
     """Build the same view of one run that the HTML report shows."""
     del folder
-    alone = structs.replace(results.verdict, runs=(verdict,))
-    report = InvocationReport(invocation=alone, runs=(run_report(record, verdict),), file=results.started.file)
-    return run_views(report)[0]
+    single = structs.replace(results.verdict, runs=(verdict,))
+    report = InvocationReport(invocation=single, runs=(build_run_report(record, verdict),), file=results.started.file)
+    return build_run_views(report)[0]
 
 
-def _seconds(ns: int) -> str:
+def _format_seconds(ns: int) -> str:
     """Format nanoseconds as a decimal number of seconds, without trailing zeros or a unit."""
     return f"{ns / 1e9:.9f}".rstrip("0").rstrip(".")
 
 
-def _took(lo: int, hi: int | None) -> str:
+def _format_seconds_range(lo: int, hi: int | None) -> str:
     """Format an interval of nanoseconds in seconds. If ``hi`` is None, the text ends in "or more"."""
     if hi is None:
         return f"{lo / 1e9:.3g} s or more"
     return f"{lo / 1e9:.3f}–{hi / 1e9:.3f} s"
 
 
-def run_text(sources: Sources, here: str, name: str, parameters: Mapping[str, str]) -> str | None:
+def render_run_page(sources: DataSources, here: str, name: str, parameters: Mapping[str, str]) -> str | None:
     """Render the page of the run with the id ``name`` as HTML, or return None if it does not exist."""
     del parameters
     invocation = sources.reader.invocation_of_run(name)
@@ -153,42 +155,48 @@ def run_text(sources: Sources, here: str, name: str, parameters: Mapping[str, st
         return None
     result, run = next((one, run) for one in found[1] for run in one.runs if run.run == name)
     with sources.opened(result.invocation) as (results, missing):
-        return run_page_text(sources, here, (result, run), results, missing, sources.member_logs(result.invocation))
+        return render_loaded_run(sources, here, (result, run), results, missing, sources.load_member_logs(result.invocation))
 
 
-def run_page_text(
-    sources: Sources,
+def render_loaded_run(
+    sources: DataSources,
     here: str,
-    which: tuple[PastScenario, PastRun],
+    entry: tuple[PastScenario, PastRun],
     results: Results | None,
     missing: str,
-    said: tuple[Logs | None, str],
+    member_logs: tuple[LogArchive | None, str],
 ) -> str:
     """Render the page of a run as HTML, from evidence and logs that are already loaded.
 
     ``missing`` is the reason if ``results`` is None. ``member_logs`` holds the logs, and the reason if there are none.
     """
-    result, run = which
-    kept = evidence_files_of(results, run.run, said[0]) if results is not None else ()
-    made = run_page(result, run, results, here=here, missing=missing, logs=said[0], no_logs=said[1], kept=kept)
-    ask = paths.what_if(run.run, here=here) if sources.settings.served and results is not None else ""
-    given = (sources.settings.served or sources.settings.files) and results is not None
-    evidence = paths.evidence(result.invocation, here=here) if given else ""
-    logs = paths.logs(result.invocation, here=here) if given and said[0] is not None else ""
-    return sources.page("run.html.j2", here=here, title=made.title, page=made, ask=ask, evidence=evidence, logs_href=logs)
+    result, run = entry
+    files = list_evidence_files(results, run.run, member_logs[0]) if results is not None else ()
+    view = build_run_page(
+        result, run, results, here=here, missing=missing, logs=member_logs[0], no_logs=member_logs[1], files=files
+    )
+    what_if_url = paths.what_if_url(run.run, here=here) if sources.settings.served and results is not None else ""
+    downloadable = (sources.settings.served or sources.settings.files) and results is not None
+    evidence = paths.evidence_url(result.invocation, here=here) if downloadable else ""
+    logs = paths.logs_url(result.invocation, here=here) if downloadable and member_logs[0] is not None else ""
+    return sources.page(
+        "run.html.j2", here=here, title=view.title, page=view, ask=what_if_url, evidence=evidence, logs_href=logs
+    )
 
 
-def run_texts(sources: Sources, found: InvocationResults, *, drawn: bool) -> Iterator[tuple[str, str]]:
+def render_all_run_pages(
+    sources: DataSources, invocation: InvocationResults, *, with_charts: bool
+) -> Iterator[tuple[str, str]]:
     """Yield the path and HTML of the page of every run in an invocation, unpacking the evidence only once."""
-    with sources.opened(found[0].invocation, wanted=drawn) as (results, missing):
-        said = sources.member_logs(found[0].invocation) if results is not None else (None, "")
-        for one in found[1]:
-            for run in one.runs:
-                path = paths.run(run.run)
-                yield path, run_page_text(sources, path, (one, run), results, missing, said)
+    with sources.opened(invocation[0].invocation, wanted=with_charts) as (results, missing):
+        member_logs = sources.load_member_logs(invocation[0].invocation) if results is not None else (None, "")
+        for result in invocation[1]:
+            for run in result.runs:
+                path = paths.run_page(run.run)
+                yield path, render_loaded_run(sources, path, (result, run), results, missing, member_logs)
 
 
-def live_text(sources: Sources, here: str, runs: tuple[RunInProgress, ...]) -> str:
+def render_live_page(sources: DataSources, here: str, runs: tuple[RunInProgress, ...]) -> str:
     """Render the page of the runs in progress as HTML."""
     grid_link = paths.relative(paths.GRID, here=here)
     return sources.page("live.html.j2", here=here, title="In progress", runs=runs, stream=paths.LIVE_STREAM, grid=grid_link)

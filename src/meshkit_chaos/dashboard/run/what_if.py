@@ -37,13 +37,13 @@ class WhatIfAnswer(Struct, frozen=True, kw_only=True):
     finding: Finding
 
 
-def what_if(results: Results, run: str, *, objective: str, within: Duration) -> WhatIfAnswer | None:
+def evaluate_what_if(results: Results, run: str, *, objective: str, within: Duration) -> WhatIfAnswer | None:
     """Re-evaluate a run with the limit ``within`` for one objective, or return None if the run left no record.
 
     Raises UsageError if the objective does not exist or has no limit.
     """
-    both = zip(results.records, results.verdict.runs, strict=True)
-    found = next(((record, verdict) for record, verdict in both if verdict.run == run), None)
+    pairs = zip(results.records, results.verdict.runs, strict=True)
+    found = next(((record, verdict) for record, verdict in pairs if verdict.run == run), None)
     if found is None:
         return None
     record, recorded = found

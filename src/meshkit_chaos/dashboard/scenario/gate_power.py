@@ -13,25 +13,31 @@ from typing import Final
 
 from msgspec import Struct, structs
 
-from meshkit_chaos.gate.comparing import ObjectiveSample, compare_samples, objective_of, old_sample, releases
-from meshkit_chaos.gate.exact_tests import Span, sure_wins
+from meshkit_chaos.gate.exact_statistics import TimeInterval, count_slower_pairs
 from meshkit_chaos.gate.policy import Policy, Regression
-from meshkit_chaos.gate.selecting import selected
-from meshkit_chaos.history.model import PastScenario
-from meshkit_chaos.history.striking import struck_alike, windows_of
-from meshkit_chaos.judge.phrases import counted, say_share
+from meshkit_chaos.gate.release_comparison import (
+    ObjectiveSample,
+    baseline_sample,
+    compare_samples,
+    find_objective,
+    group_releases,
+)
+from meshkit_chaos.gate.scenario_selection import select_scenarios
+from meshkit_chaos.history.data_model import PastScenario
+from meshkit_chaos.history.injection_windows import distinct_windows, filter_by_window
 from meshkit_chaos.slo import Ratio
+from meshkit_chaos.text_formatting import format_count, format_share
 
-SLOWER: Final = ((1.5, "a 50 % slowdown"), (2.0, "a 100 % slowdown"))
+SLOWDOWNS: Final = ((1.5, "a 50 % slowdown"), (2.0, "a 100 % slowdown"))
 """The simulated slowdowns, each as a factor and a description."""
-RUNS: Final = (2, 3, 5, 8)
+CANDIDATE_RUN_COUNTS: Final = (2, 3, 5, 8)
 """The numbers of runs that are tried in order to find one with enough power."""
-ENOUGH: Final = 0.8
+SUFFICIENT_POWER: Final = 0.8
 """The power from which the gate is described as detecting a regression."""
-_BLIND: Final = 0.05
+_NEGLIGIBLE_POWER: Final = 0.05
 """The power below which the gate is described as unable to detect a regression."""
 
-Samples = Sequence[tuple[str, ObjectiveSample]]
+BaselineSamples = Sequence[tuple[str, ObjectiveSample]]
 
 
 class RegressionPower(Struct, frozen=True, kw_only=True):
@@ -54,7 +60,7 @@ class GatePower(Struct, frozen=True, kw_only=True):
     regressions: tuple[RegressionPower, ...] = ()
 
 
-def gate_power(
+def estimate_gate_power(
     results: Sequence[PastScenario],
     objective: str,
     *,
@@ -71,116 +77,133 @@ def gate_power(
     if policy is None:
         return GatePower(sentence="No policy was given (--policy), so the gate's ability to detect regressions is unknown.")
     newest = newest or next(iter(results), None)
-    if newest is None or not _compared(policy, newest):
+    if newest is None or not _has_regression_check(policy, newest):
         return GatePower(
             sentence="The policy does not compare this scenario with earlier releases. It checks only the scenario's limit."
         )
     rules = policy.regression
     assert rules is not None, "load refuses a requirement that compares without saying how"
-    counting = [one for one in results if one.counts]
-    own = [one for one in counting if _build(one) == _build(newest)]
-    window = next(iter(windows_of([newest])), 0)
-    runs = sum(objective_of(run, objective) is not None for one in struck_alike(own, window) for run in one.runs)
-    before = [one for one in counting if _may_be_baseline(one, newest, rules, now=now)]
-    earlier = releases(struck_alike(before, window), rules.baseline)
-    samples = [(one.name, old_sample(one.runs, objective)) for one in earlier]
+    valid = [one for one in results if one.counts]
+    same_build = [one for one in valid if _build_identity(one) == _build_identity(newest)]
+    window = next(iter(distinct_windows([newest])), 0)
+    runs = sum(find_objective(run, objective) is not None for one in filter_by_window(same_build, window) for run in one.runs)
+    before = [one for one in valid if _is_baseline_candidate(one, newest, rules, now=now)]
+    earlier = group_releases(filter_by_window(before, window), rules.baseline)
+    samples = [(one.name, baseline_sample(one.runs, objective)) for one in earlier]
     samples = [(name, old) for name, old in samples if old.runs >= rules.baseline.at_least]
     if not samples:
-        needed = counted(rules.baseline.at_least, "run")
+        needed = format_count(rules.baseline.at_least, "run")
         return GatePower(sentence=f"No earlier release has the {needed} that a comparison needs, so only the limit is checked.")
-    on = f" on {branch}" if branch else ""
-    held = " and ".join(f"{old.runs} ({name})" for name, old in samples)
+    branch_note = f" on {branch}" if branch else ""
+    baselines = " and ".join(f"{old.runs} ({name})" for name, old in samples)
     return GatePower(
-        sentence=f"The newest build{on} has {counted(runs, 'run')} to compare with earlier builds: {held}.",
-        regressions=tuple(_seen(objective, runs, samples, rules)),
+        sentence=f"The newest build{branch_note} has {format_count(runs, 'run')} to compare with earlier builds: {baselines}.",
+        regressions=tuple(_estimate_regression_powers(objective, runs, samples, rules)),
     )
 
 
-def _compared(policy: Policy, newest: PastScenario) -> bool:
+def _has_regression_check(policy: Policy, newest: PastScenario) -> bool:
     """Return whether the policy compares the scenario of this result with earlier releases."""
     return policy.regression is not None and any(
-        one.regression and newest.scenario in selected(one, [newest]) for one in policy.requirements
+        one.regression and newest.scenario in select_scenarios(one, [newest]) for one in policy.requirements
     )
 
 
-def _build(one: PastScenario) -> object:
+def _build_identity(result: PastScenario) -> object:
     """Return a value that identifies the build of a result: its commit, or else its whole subject."""
-    return one.subject.get("commit") or one.subject
+    return result.subject.get("commit") or result.subject
 
 
-def _may_be_baseline(one: PastScenario, newest: PastScenario, rules: Regression, *, now: int) -> bool:
+def _is_baseline_candidate(result: PastScenario, newest: PastScenario, rules: Regression, *, now: int) -> bool:
     """Return whether the gate would include a result in the baseline for the ``newest`` build."""
     baseline = rules.baseline
     before = now - baseline.lag.ns if baseline.until is None else min(baseline.until, now - baseline.lag.ns)
-    fits = baseline.subject.items() <= one.subject.items()
-    return fits and one.at < before and one.verdict in ("pass", "fail") and _build(one) != _build(newest)
+    fits = baseline.subject.items() <= result.subject.items()
+    return (
+        fits
+        and result.at < before
+        and result.verdict in ("pass", "fail")
+        and _build_identity(result) != _build_identity(newest)
+    )
 
 
-def _seen(objective: str, runs: int, samples: Samples, rules: Regression) -> list[RegressionPower]:
+def _estimate_regression_powers(
+    objective: str, runs: int, samples: BaselineSamples, rules: Regression
+) -> list[RegressionPower]:
     """Estimate the gate's power to detect each simulated slowdown, and an increased failure rate.
 
     Each estimate uses the baseline release with the highest power, because being worse than one release is enough.
     """
     found = []
     if any(len(old.times) >= rules.baseline.at_least for _, old in samples):
-        for factor, name in SLOWER:
-            power = partial(_power_of_times, objective, factor=factor, samples=samples, rules=rules)
-            found.append(_said(name, runs, power))
-    often = f"a failure rate of {say_share(rules.alternative.fails.value)}"
-    return [*found, _said(often, runs, lambda count: _power(objective, count, samples, rules))]
+        for factor, name in SLOWDOWNS:
+            power = partial(_slowdown_power, objective, factor=factor, samples=samples, rules=rules)
+            found.append(_describe_power(name, runs, power))
+    failure_label = f"a failure rate of {format_share(rules.alternative.fails.value)}"
+    return [*found, _describe_power(failure_label, runs, lambda count: _comparison_power(objective, count, samples, rules))]
 
 
-def _said(what: str, runs: int, power: Callable[[int], float]) -> RegressionPower:
+def _describe_power(regression: str, runs: int, power: Callable[[int], float]) -> RegressionPower:
     """Describe the gate's power to detect a regression with ``runs`` runs, and how many runs would be enough.
 
     ``power`` returns the statistical power for a number of runs.
     """
-    today = power(runs)
-    with_today = f"with {counted(runs, 'run')}"
-    if today >= ENOUGH:
-        return RegressionPower(sentence=f"{with_today}, the gate detects {what} in {say_share(today)} of cases", today=today)
-    now = f"cannot detect {what}" if today < _BLIND else f"detects {what} in only {say_share(today)} of cases"
-    for count in RUNS:
-        if count > runs and (then := power(count)) >= ENOUGH:
+    current = power(runs)
+    prefix = f"with {format_count(runs, 'run')}"
+    if current >= SUFFICIENT_POWER:
+        return RegressionPower(
+            sentence=f"{prefix}, the gate detects {regression} in {format_share(current)} of cases", today=current
+        )
+    summary = (
+        f"cannot detect {regression}"
+        if current < _NEGLIGIBLE_POWER
+        else f"detects {regression} in only {format_share(current)} of cases"
+    )
+    for count in CANDIDATE_RUN_COUNTS:
+        if count > runs and (improved := power(count)) >= SUFFICIENT_POWER:
             return RegressionPower(
-                sentence=f"{with_today}, the gate {now}; with {count} runs, it would detect it in {say_share(then)}",
-                today=today,
+                sentence=f"{prefix}, the gate {summary}; with {count} runs, it would detect it in {format_share(improved)}",
+                today=current,
             )
     return RegressionPower(
-        sentence=f"{with_today}, the gate {now}; even {max(RUNS)} runs would not reach {say_share(ENOUGH)}", today=today
+        sentence=f"{prefix}, the gate {summary}; even {max(CANDIDATE_RUN_COUNTS)} runs would not reach "
+        f"{format_share(SUFFICIENT_POWER)}",
+        today=current,
     )
 
 
-def _power_of_times(objective: str, runs: int, *, factor: float, samples: Samples, rules: Regression) -> float:
+def _slowdown_power(objective: str, runs: int, *, factor: float, samples: BaselineSamples, rules: Regression) -> float:
     """Return the power to detect a build that is slower by ``factor``, against the most sensitive baseline release."""
     return max(
-        _power(objective, runs, samples, _slower(rules, _surely_slower(old.times, factor)), release=name)
+        _comparison_power(
+            objective, runs, samples, _with_slower_share(rules, _share_of_slower_pairs(old.times, factor)), release=name
+        )
         for name, old in samples
         if len(old.times) >= rules.baseline.at_least
     )
 
 
-def _slower(rules: Regression, share: float) -> Regression:
+def _with_slower_share(rules: Regression, share: float) -> Regression:
     """Return the regression rules with an alternative hypothesis in which ``share`` of the run pairs are slower."""
     return structs.replace(rules, alternative=structs.replace(rules.alternative, slower=Ratio(share)))
 
 
-def _surely_slower(times: Sequence[Span], factor: float) -> float:
+def _share_of_slower_pairs(times: Sequence[TimeInterval], factor: float) -> float:
     """Return the share of pairs in which a time scaled by ``factor`` is certainly longer than an original time.
 
     The share is rounded down and is never 100 %, because n runs can show at most n / (n + 1).
     """
-    slow = [Span(int(one.lo * factor), None if one.hi is None else int(one.hi * factor)) for one in times]
-    share = min(sure_wins(times, slow) / (len(times) ** 2), len(times) / (len(times) + 1))
+    slow = [TimeInterval(int(one.lo * factor), None if one.hi is None else int(one.hi * factor)) for one in times]
+    share = min(count_slower_pairs(times, slow) / (len(times) ** 2), len(times) / (len(times) + 1))
     return floor(share * 100) / 100
 
 
-def _power(objective: str, runs: int, samples: Samples, rules: Regression, *, release: str = "") -> float:
+def _comparison_power(objective: str, runs: int, samples: BaselineSamples, rules: Regression, *, release: str = "") -> float:
     """Return the power of the gate's own comparison: of times against ``release``, or of failures if that is empty."""
     if not runs:
         return 0.0
     # Keep the other releases, which share the significance level, but drop their times to save computation.
-    asked = [(name, old if name == release else structs.replace(old, times=())) for name, old in samples]
-    new = ObjectiveSample(runs=runs, failures=0, times=(Span(0, 1),) * runs if release else ())
-    comparisons = compare_samples(objective, new=new, earlier=asked, rules=rules)
+    baselines = [(name, old if name == release else structs.replace(old, times=())) for name, old in samples]
+    new = ObjectiveSample(runs=runs, failures=0, times=(TimeInterval(0, 1),) * runs if release else ())
+    comparisons = compare_samples(objective, new=new, earlier=baselines, rules=rules)
     return max((one.power for one in comparisons if one.kind == ("time" if release else "failures")), default=0.0)

@@ -11,34 +11,40 @@ from typing import Final
 
 from msgspec import Struct
 
-from meshkit_chaos.dashboard.changes.blame import SCENARIO_RESULTS
-from meshkit_chaos.dashboard.scenario.view import ScenarioContext, scenario_page
+from meshkit_chaos.dashboard.changes.suspect_builds import SCENARIO_RESULTS
+from meshkit_chaos.dashboard.data_sources import RECENT_DELIVERIES, DataSources
+from meshkit_chaos.dashboard.scenario.view_model import ScenarioContext, build_scenario_page
 from meshkit_chaos.dashboard.shared import paths
-from meshkit_chaos.dashboard.shared.wording import minute, short_subject, took_words
-from meshkit_chaos.dashboard.sources import RECENT_DELIVERIES, Sources
-from meshkit_chaos.history.cells import cell_of
-from meshkit_chaos.history.clusters import with_failing_cluster
-from meshkit_chaos.history.model import Ask, PastScenario
+from meshkit_chaos.dashboard.shared.display_formats import format_minute, format_time_suffix, short_subject_name
+from meshkit_chaos.history.cluster_results import with_failing_cluster
+from meshkit_chaos.history.data_model import PastScenario, ResultQuery
+from meshkit_chaos.history.result_cells import summarise_as_cell
 from meshkit_chaos.judge.verdict import VerdictName
 
 OLDER_PER_PAGE: Final = 200
 """The number of results on each page of older results."""
 
 
-def scenario_text(sources: Sources, here: str, name: str, parameters: Mapping[str, str]) -> str | None:
+def render_scenario_page(sources: DataSources, here: str, name: str, parameters: Mapping[str, str]) -> str | None:
     """Render the page of the scenario ``name`` as HTML, or return None if it has no results."""
     del parameters
-    results = sources.reader.results(Ask(scenarios=(name,), newest=SCENARIO_RESULTS, invalidated=True))
+    results = sources.reader.results(ResultQuery(scenarios=(name,), newest=SCENARIO_RESULTS, invalidated=True))
     if not results:
         return None
-    made = scenario_page(with_failing_cluster(sources.reader, results), here=here, around=scenario_context(sources))
-    more = older_link(results, room=SCENARIO_RESULTS, here=here)
+    view = build_scenario_page(with_failing_cluster(sources.reader, results), here=here, context=load_scenario_context(sources))
+    older_href = link_to_older_results(results, page_size=SCENARIO_RESULTS, here=here)
     served = sources.settings.served
-    values = {"scenario": made, "older": more, "room": SCENARIO_RESULTS, "served": served, "distrust": sources.log_warning()}
-    return sources.page("scenario.html.j2", here=here, title=made.title, **values)
+    values = {
+        "scenario": view,
+        "older": older_href,
+        "room": SCENARIO_RESULTS,
+        "served": served,
+        "distrust": sources.log_warning(),
+    }
+    return sources.page("scenario.html.j2", here=here, title=view.title, **values)
 
 
-def scenario_context(sources: Sources) -> ScenarioContext:
+def load_scenario_context(sources: DataSources) -> ScenarioContext:
     """Load the data that every scenario page needs besides the scenario's own results."""
     return ScenarioContext(
         now=sources.clock.wall_ns(),
@@ -51,7 +57,7 @@ def scenario_context(sources: Sources) -> ScenarioContext:
     )
 
 
-class OlderRow(Struct, frozen=True, kw_only=True):
+class OlderResultRow(Struct, frozen=True, kw_only=True):
     """A table row for one result on a page of a scenario's older results."""
 
     when: str
@@ -63,84 +69,86 @@ class OlderRow(Struct, frozen=True, kw_only=True):
     sentence: str
 
 
-class OlderPage(Struct, frozen=True, kw_only=True):
+class OlderResultsPage(Struct, frozen=True, kw_only=True):
     """The template values for a page of older results. ``older`` links to the next page, and is empty on the last."""
 
     scenario: str
     title: str
     href: str
-    rows: tuple[OlderRow, ...]
+    rows: tuple[OlderResultRow, ...]
     older: str
 
 
-def older_link(shown: Sequence[PastScenario], *, room: int, here: str) -> str:
+def link_to_older_results(shown: Sequence[PastScenario], *, page_size: int, here: str) -> str:
     """Return the link to results older than those ``shown`` (newest first). Empty if the page is not full.
 
     The last result may appear on both pages, because other results may have the same timestamp.
     """
-    if len(shown) < room:
+    if len(shown) < page_size:
         return ""
-    return paths.relative(paths.older(shown[-1].scenario, shown[-1].at + 1), here=here)
+    return paths.relative(paths.older_results_page(shown[-1].scenario, shown[-1].at + 1), here=here)
 
 
-def older_text(sources: Sources, here: str, name: str, parameters: Mapping[str, str]) -> str | None:
+def render_older_results_page(sources: DataSources, here: str, name: str, parameters: Mapping[str, str]) -> str | None:
     """Render the page with this file name in the ``older`` directory, or return None if there is none."""
     del parameters
-    asked = paths.named_older(name)
-    return None if asked is None else _text(sources, here, *asked)[0]
+    parsed = paths.parse_older_results_name(name)
+    return None if parsed is None else _render_results_before(sources, here, *parsed)[0]
 
 
-def older_results_pages(sources: Sources, scenario: str, *, room: int) -> Iterator[tuple[str, str]]:
+def render_all_older_results_pages(sources: DataSources, scenario: str, *, page_size: int) -> Iterator[tuple[str, str]]:
     """Yield the path and HTML of every page of a scenario's results beyond the newest ``page_size``."""
-    shown = sources.reader.results(Ask(scenarios=(scenario,), newest=room, invalidated=True))
-    before = shown[-1].at + 1 if len(shown) == room else None
+    shown = sources.reader.results(ResultQuery(scenarios=(scenario,), newest=page_size, invalidated=True))
+    before = shown[-1].at + 1 if len(shown) == page_size else None
     while before is not None:
-        path = paths.older(scenario, before)
-        text, before = _text(sources, path, scenario, before)
+        path = paths.older_results_page(scenario, before)
+        text, before = _render_results_before(sources, path, scenario, before)
         if text is not None:
             yield path, text
 
 
-def _text(sources: Sources, here: str, scenario: str, before: int) -> tuple[str | None, int | None]:
+def _render_results_before(sources: DataSources, here: str, scenario: str, before: int) -> tuple[str | None, int | None]:
     """Render the page of a scenario's results before a timestamp, and return it with the next page's timestamp.
 
     Either value is None if that page does not exist.
     """
-    found = sources.reader.results(Ask(scenarios=(scenario,), before=before, newest=OLDER_PER_PAGE + 1, invalidated=True))
+    found = sources.reader.results(
+        ResultQuery(scenarios=(scenario,), before=before, newest=OLDER_PER_PAGE + 1, invalidated=True)
+    )
     if not found:
         return None, None
-    shown, following = _cut(found)
-    page = OlderPage(
+    shown, following = _split_page(found)
+    page = OlderResultsPage(
         scenario=scenario,
         title=found[0].title or scenario,
-        href=paths.relative(paths.scenario(scenario), here=here),
-        rows=tuple(_row(one, here=here) for one in shown),
-        older=paths.relative(paths.older(scenario, following), here=here) if following is not None else "",
+        href=paths.relative(paths.scenario_page(scenario), here=here),
+        rows=tuple(_build_row(one, here=here) for one in shown),
+        older=paths.relative(paths.older_results_page(scenario, following), here=here) if following is not None else "",
     )
     title = f"{page.title}, older results"
     return sources.page("older.html.j2", here=here, title=title, older=page), following
 
 
-def _cut(found: Sequence[PastScenario]) -> tuple[Sequence[PastScenario], int | None]:
+def _split_page(results: Sequence[PastScenario]) -> tuple[Sequence[PastScenario], int | None]:
     """Return the results that fit on one page, and the timestamp for the next page, or None on the last page.
 
     Results with the same timestamp are kept together where possible.
     """
-    if len(found) <= OLDER_PER_PAGE:
-        return found, None
-    left = found[-1].at
-    shown = [one for one in found if one.at > left]
-    return (shown, left + 1) if shown else (found, left)
+    if len(results) <= OLDER_PER_PAGE:
+        return results, None
+    boundary = results[-1].at
+    shown = [one for one in results if one.at > boundary]
+    return (shown, boundary + 1) if shown else (results, boundary)
 
 
-def _row(one: PastScenario, *, here: str) -> OlderRow:
+def _build_row(result: PastScenario, *, here: str) -> OlderResultRow:
     """Build the table row for one older result."""
-    return OlderRow(
-        when=minute(one.at),
-        href=paths.relative(paths.invocation(one.invocation), here=here) + "#" + paths.anchor(one.scenario),
-        verdict=one.verdict,
-        flaky=one.flaky,
-        set_aside=not one.counts,
-        subject=short_subject(one.subject),
-        sentence=one.sentence + took_words(cell_of(one)),
+    return OlderResultRow(
+        when=format_minute(result.at),
+        href=paths.relative(paths.invocation_page(result.invocation), here=here) + "#" + paths.scenario_anchor(result.scenario),
+        verdict=result.verdict,
+        flaky=result.flaky,
+        set_aside=not result.counts,
+        subject=short_subject_name(result.subject),
+        sentence=result.sentence + format_time_suffix(summarise_as_cell(result)),
     )

@@ -12,19 +12,19 @@ from typing import Final
 from msgspec import Struct
 
 from meshkit_chaos.dashboard.shared import paths
-from meshkit_chaos.dashboard.shared.branches import branch_of, branch_words
-from meshkit_chaos.dashboard.shared.wording import build_name, day, minute
-from meshkit_chaos.history.cells import cell_of
-from meshkit_chaos.history.model import Cell, PastScenario
-from meshkit_chaos.judge.phrases import counted, say_time
+from meshkit_chaos.dashboard.shared.branches import branch_of, format_branch_name
+from meshkit_chaos.dashboard.shared.display_formats import format_build_name, format_day, format_minute
+from meshkit_chaos.history.data_model import PastScenario, ResultCell
+from meshkit_chaos.history.result_cells import summarise_as_cell
 from meshkit_chaos.judge.verdict import VerdictName
+from meshkit_chaos.text_formatting import format_count, format_measured_time
 
-RUNS_LINKED: Final = 4
+MAX_RUN_LINKS: Final = 4
 """The number of runs per result that get their own link, failed runs first.
 
 The invocation's page lists all runs.
 """
-LEAST_FOLDED: Final = 4
+MIN_COLLAPSED: Final = 4
 """The minimum number of consecutive passes that are collapsed."""
 
 
@@ -65,96 +65,102 @@ class RowGroup(Struct, frozen=True, kw_only=True):
     folded: str = ""
 
 
-def result_rows(results: Sequence[PastScenario], *, here: str, branch: str = "") -> tuple[RowGroup, ...]:
+def build_result_rows(results: Sequence[PastScenario], *, here: str, branch: str = "") -> tuple[RowGroup, ...]:
     """Build the table rows for a scenario's results, collapsing long series of plain passes.
 
     ``results`` are sorted newest first and include those marked invalid. ``branch`` is the page's branch, and rows from other
     branches name their own.
     """
-    found: list[RowGroup] = []
-    passed = _last_passes(results)
-    for plain, group in groupby(results, key=is_plain):
-        ones = list(group)
-        rows = tuple(_row(one, passed.get(one.invocation, ""), here=here, branch=branch) for one in ones)
-        if plain and len(ones) >= LEAST_FOLDED:
-            found.append(RowGroup(rows=rows, folded=f"{_passes(rows)}, {day(ones[-1].at)} to {day(ones[0].at)}"))
-        elif found and not found[-1].folded:
-            found[-1] = RowGroup(rows=(*found[-1].rows, *rows))
+    groups: list[RowGroup] = []
+    passed = _find_last_passes(results)
+    for plain, group in groupby(results, key=is_plain_pass):
+        members = list(group)
+        rows = tuple(_build_row(one, passed.get(one.invocation, ""), here=here, branch=branch) for one in members)
+        if plain and len(members) >= MIN_COLLAPSED:
+            groups.append(
+                RowGroup(
+                    rows=rows, folded=f"{_describe_passes(rows)}, {format_day(members[-1].at)} to {format_day(members[0].at)}"
+                )
+            )
+        elif groups and not groups[-1].folded:
+            groups[-1] = RowGroup(rows=(*groups[-1].rows, *rows))
         else:
-            found.append(RowGroup(rows=rows))
-    return tuple(found)
+            groups.append(RowGroup(rows=rows))
+    return tuple(groups)
 
 
-def is_plain(one: PastScenario) -> bool:
+def is_plain_pass(result: PastScenario) -> bool:
     """Return whether a result is a valid pass in which every run passed and the environment was left clean."""
-    good = one.verdict == "pass" and one.environment == "clean" and not one.flaky
-    return good and one.counts and all(run.verdict == "pass" for run in one.runs)
+    good = result.verdict == "pass" and result.environment == "clean" and not result.flaky
+    return good and result.counts and all(run.verdict == "pass" for run in result.runs)
 
 
-def _passes(rows: Sequence[ResultRow]) -> str:
+def _describe_passes(rows: Sequence[ResultRow]) -> str:
     """Describe the number of collapsed passes, and how many of them are on other branches."""
     others = sum(bool(one.branch) for one in rows)
     return f"{len(rows)} passes" + (f" ({others} of them on other branches)" if others else "")
 
 
-def result_link(one: PastScenario, *, here: str) -> str:
+def link_to_result(result: PastScenario, *, here: str) -> str:
     """Return a relative link to a result on the page of its invocation."""
-    return paths.relative(paths.invocation(one.invocation), here=here) + "#" + paths.anchor(one.scenario)
+    return paths.relative(paths.invocation_page(result.invocation), here=here) + "#" + paths.scenario_anchor(result.scenario)
 
 
-def _row(one: PastScenario, passed: str, *, here: str, branch: str) -> ResultRow:
+def _build_row(result: PastScenario, last_pass: str, *, here: str, branch: str) -> ResultRow:
     """Build the table row for one result. ``last_pass`` is the id of the last earlier passing run, or empty."""
-    own = branch_words(one.subject)
+    result_branch = format_branch_name(result.subject)
     return ResultRow(
-        when=minute(one.at),
-        verdict=one.verdict,
-        sentence=one.sentence,
-        build=build_name(one.subject),
-        time=_time(cell_of(one)),
-        href=result_link(one, here=here),
-        flaky=one.flaky,
-        set_aside=not one.counts,
-        simulated=one.simulated,
+        when=format_minute(result.at),
+        verdict=result.verdict,
+        sentence=result.sentence,
+        build=format_build_name(result.subject),
+        time=_format_measured_time(summarise_as_cell(result)),
+        href=link_to_result(result, here=here),
+        flaky=result.flaky,
+        set_aside=not result.counts,
+        simulated=result.simulated,
         runs=tuple(
-            RunLink(number=run.number, verdict=run.verdict, href=paths.relative(paths.run(run.run), here=here))
-            for run in sorted(sorted(one.runs, key=lambda run: run.verdict == "pass")[:RUNS_LINKED], key=lambda run: run.number)
+            RunLink(number=run.number, verdict=run.verdict, href=paths.relative(paths.run_page(run.run), here=here))
+            for run in sorted(
+                sorted(result.runs, key=lambda run: run.verdict == "pass")[:MAX_RUN_LINKS], key=lambda run: run.number
+            )
         ),
-        further=max(0, len(one.runs) - RUNS_LINKED),
-        beside=_beside(one, passed, here=here),
-        branch=own if branch and own != branch else "",
+        further=max(0, len(result.runs) - MAX_RUN_LINKS),
+        beside=_link_to_comparison(result, last_pass, here=here),
+        branch=result_branch if branch and result_branch != branch else "",
     )
 
 
-def _last_passes(results: Sequence[PastScenario]) -> dict[str, str]:
+def _find_last_passes(results: Sequence[PastScenario]) -> dict[str, str]:
     """Map each invocation to a run of the last earlier pass on the same branch, or to an empty string."""
     found: dict[str, str] = {}
     passed: dict[str, str] = {}
-    for one in reversed(results):
-        branch = branch_of(one.subject)
-        found[one.invocation] = passed.get(branch, "")
-        first = next((run.run for run in one.runs if run.verdict == "pass" and not run.invalidated), "")
+    for result in reversed(results):
+        branch = branch_of(result.subject)
+        found[result.invocation] = passed.get(branch, "")
+        first = next((run.run for run in result.runs if run.verdict == "pass" and not run.invalidated), "")
         passed[branch] = first or passed.get(branch, "")
     return found
 
 
-def _beside(one: PastScenario, passed: str, *, here: str) -> str:
+def _link_to_comparison(result: PastScenario, last_pass: str, *, here: str) -> str:
     """Return a link that compares the result's first failed run with the run ``last_pass``.
 
     The link is empty if either run is missing or has an id that would need quoting in a URL.
     """
-    failed = next((run.run for run in one.runs if run.verdict == "fail"), "")
-    plain = all(name.isascii() and name.isalnum() for name in (failed, passed))
-    return paths.relative(paths.COMPARE, here=here) + f"?before=run:{passed}&after=run:{failed}" if plain else ""
+    failed = next((run.run for run in result.runs if run.verdict == "fail"), "")
+    url_safe = all(name.isascii() and name.isalnum() for name in (failed, last_pass))
+    return paths.relative(paths.COMPARE, here=here) + f"?before=run:{last_pass}&after=run:{failed}" if url_safe else ""
 
 
-def _time(cell: Cell) -> str:
+def _format_measured_time(cell: ResultCell) -> str:
     """Format the measured time interval of a result, or return an empty string if it has none."""
     if cell.lo is None:
         return ""
-    return say_time(cell.lo, cell.hi)
+    return format_measured_time(cell.lo, cell.hi)
 
 
-def repeats(results: Sequence[PastScenario]) -> str:
+def describe_repeats(results: Sequence[PastScenario]) -> str:
     """Describe how many results had several runs and how often those runs disagreed. Empty if none had several."""
     repeated = [one for one in results if one.counts and len(one.runs) > 1]
     if not repeated:
@@ -163,6 +169,7 @@ def repeats(results: Sequence[PastScenario]) -> str:
     runs = sum(len(one.runs) for one in repeated)
     mixed = sum({"pass", "fail"} <= {run.verdict for run in one.runs} for one in repeated)
     return (
-        f"{counted(len(repeated), 'result')} had repeats, {counted(runs, 'run')} in total; in {mixed} of these results, runs "
+        f"{format_count(len(repeated), 'result')} had repeats, {format_count(runs, 'run')} in total; in {mixed} of these "
+        "results, runs "
         f"of the same build had different verdicts, and {flaky} passed as flaky"
     )

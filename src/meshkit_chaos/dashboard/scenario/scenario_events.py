@@ -11,14 +11,14 @@ from typing import Any, Final
 
 from msgspec import Struct, structs
 
-from meshkit_chaos.dashboard.deliveries.page import lines
-from meshkit_chaos.dashboard.shared.wording import day, minute
-from meshkit_chaos.deliver.action import Delivery
-from meshkit_chaos.gate.decision import EVIDENCE, GOOD
-from meshkit_chaos.gate.log import LogEntry
+from meshkit_chaos.dashboard.deliveries.page import build_delivery_rows
+from meshkit_chaos.dashboard.shared.display_formats import format_day, format_minute
+from meshkit_chaos.gate.audit_log import LogEntry
+from meshkit_chaos.gate.decision import FAILURE_CODES, PASSING_CODES
 from meshkit_chaos.gate.overrides import Override
 from meshkit_chaos.judge.verdict import VerdictName
-from meshkit_chaos.report.escape import clipped, one_line
+from meshkit_chaos.notify.delivery_types import Delivery
+from meshkit_chaos.report.text_escaping import one_line, truncate
 
 MAX_EVENTS: Final = 30
 """The number of newest events that are shown."""
@@ -42,74 +42,78 @@ class ScenarioEvent(Struct, frozen=True, kw_only=True):
         return f"{self.number}: {self.when}, {self.kind}: {self.title}"
 
 
-def scenario_events(
+def collect_scenario_events(
     scenario: str,
     *,
     deliveries: Iterable[Delivery],
     overrides: Iterable[Override],
     entries: Sequence[LogEntry],
-    former: Iterable[str] = (),
+    former_names: Iterable[str] = (),
 ) -> tuple[ScenarioEvent, ...]:
     """Return the numbered events of one scenario, newest first, including events under its former names."""
-    names = frozenset((scenario, *former))
-    every = [*_sent(deliveries, names), *_accepted(overrides, names), *_decided(entries, names)]
-    newest = sorted(every, key=lambda one: one.at)[-MAX_EVENTS:]
+    names = frozenset((scenario, *former_names))
+    events = [*_delivery_events(deliveries, names), *_override_events(overrides, names), *_gate_events(entries, names)]
+    newest = sorted(events, key=lambda one: one.at)[-MAX_EVENTS:]
     return tuple(structs.replace(one, number=number) for number, one in enumerate(newest, start=1))[::-1]
 
 
-def _sent(deliveries: Iterable[Delivery], names: frozenset[str]) -> Iterator[ScenarioEvent]:
+def _delivery_events(deliveries: Iterable[Delivery], names: frozenset[str]) -> Iterator[ScenarioEvent]:
     """Yield an event for each message or ticket about a scenario with one of these names."""
-    for one in deliveries:
-        if not any(cause.scenario in names for cause in one.action.causes):
+    for delivery in deliveries:
+        if not any(cause.scenario in names for cause in delivery.action.causes):
             continue
-        (line,) = lines([one])
-        state = f"{line.state}: {line.did}" if line.did else line.state
+        (row,) = build_delivery_rows([delivery])
+        state = f"{row.state}: {row.did}" if row.did else row.state
         yield ScenarioEvent(
-            at=one.settled_at if one.settled_at is not None else one.action.at,
-            when=line.when,
-            kind="ticket" if one.action.ticket is not None else "message",
-            tone=line.tone,
-            title=line.title,
-            detail=f"{line.channel}, {line.occasion}; {state}; {line.reason}",
-            href=line.href,
+            at=delivery.settled_at if delivery.settled_at is not None else delivery.action.at,
+            when=row.when,
+            kind="ticket" if delivery.action.ticket is not None else "message",
+            tone=row.tone,
+            title=row.title,
+            detail=f"{row.channel}, {row.occasion}; {state}; {row.reason}",
+            href=row.href,
         )
 
 
-def _accepted(overrides: Iterable[Override], names: frozenset[str]) -> Iterator[ScenarioEvent]:
+def _override_events(overrides: Iterable[Override], names: frozenset[str]) -> Iterator[ScenarioEvent]:
     """Yield an event for each override whose pattern matches one of these scenario names."""
-    for one in overrides:
-        if any(fnmatchcase(name, one.scenario) for name in names):
+    for override in overrides:
+        if any(fnmatchcase(name, override.scenario) for name in names):
             yield ScenarioEvent(
-                at=one.created,
-                when=day(one.created),
+                at=override.created,
+                when=format_day(override.created),
                 kind="override",
                 tone="inconclusive",
-                title=one_line(f"{one.objective} accepted {one.accept}, until {day(one.expires)}"),
-                detail=clipped(
-                    one_line(f"{one.ticket}: {one.reason} ({one.author}, approved by {one.approver}; {one.id})"), 300
+                title=one_line(f"{override.objective} accepted {override.accept}, until {format_day(override.expires)}"),
+                detail=truncate(
+                    one_line(
+                        f"{override.ticket}: {override.reason} ({override.author}, approved by {override.approver}; "
+                        f"{override.id})"
+                    ),
+                    300,
                 ),
             )
 
 
-def _decided(entries: Sequence[LogEntry], names: frozenset[str]) -> Iterator[ScenarioEvent]:
+def _gate_events(entries: Sequence[LogEntry], names: frozenset[str]) -> Iterator[ScenarioEvent]:
     """Yield an event for each gate decision whose result for the scenario differs from the previous decision."""
-    before = ""
+    previous = ""
     for entry in entries:
-        item = _item(entry, names) if entry.kind == "decision" else None
-        code = str(item.get("code", "")) if item is not None else before
-        if item is not None and code != before and not (before == "" and code in GOOD):
+        item = _find_decision_item(entry, names) if entry.kind == "decision" else None
+        code = str(item.get("code", "")) if item is not None else previous
+        if item is not None and code != previous and not (previous == "" and code in PASSING_CODES):
             yield ScenarioEvent(
                 at=entry.at,
-                when=minute(entry.at),
+                when=format_minute(entry.at),
                 kind="gate",
-                tone="pass" if code in GOOD else "fail" if code in EVIDENCE else "inconclusive",
+                tone="pass" if code in PASSING_CODES else "fail" if code in FAILURE_CODES else "inconclusive",
                 title=one_line(f"{code}{'' if item.get('mode') == 'blocking' else ' (shadow)'}"),
-                detail=clipped(one_line(str(item.get("sentence", ""))), 300),
+                detail=truncate(one_line(str(item.get("sentence", ""))), 300),
             )
-        before = code
+        previous = code
 
 
-def _item(entry: LogEntry, names: frozenset[str]) -> Mapping[str, Any] | None:
+def _find_decision_item(entry: LogEntry, names: frozenset[str]) -> Mapping[str, Any] | None:
     """Return the item of a logged decision that is about the scenario, preferring the first unmet requirement."""
     found = [one for one in entry.mappings("items") if one.get("scenario") in names]
-    return next((one for one in found if one.get("code") not in GOOD), found[0] if found else None)
+    return next((one for one in found if one.get("code") not in PASSING_CODES), found[0] if found else None)

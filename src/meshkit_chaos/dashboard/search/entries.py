@@ -7,15 +7,15 @@ from typing import Final
 
 from msgspec import Struct
 
-from meshkit_chaos.report.escape import clipped, one_line
+from meshkit_chaos.report.text_escaping import one_line, truncate
 from meshkit_chaos.scenario.names import name_key
 
-MAX_ANSWERS: Final = 200
+MAX_MATCHES: Final = 200
 """The maximum number of search results of one kind."""
-VISIBLE: Final = 12
+VISIBLE_ENTRIES: Final = 12
 """The number of entries in a group that are initially visible. The rest are collapsed."""
-_LONGEST: Final = 120
-_MARKUP: Final = 40
+_MAX_TEXT_LENGTH: Final = 120
+_ENTRY_MARKUP_BYTES: Final = 40
 
 
 class SearchEntry(Struct, frozen=True, kw_only=True):
@@ -34,7 +34,10 @@ class SearchEntry(Struct, frozen=True, kw_only=True):
     def size(self) -> int:
         """The approximate size of the entry on the page, in bytes."""
         return (
-            len(self.title.encode("utf-8", "replace")) + len(self.detail.encode("utf-8", "replace")) + len(self.href) + _MARKUP
+            len(self.title.encode("utf-8", "replace"))
+            + len(self.detail.encode("utf-8", "replace"))
+            + len(self.href)
+            + _ENTRY_MARKUP_BYTES
         )
 
 
@@ -53,33 +56,33 @@ class SearchGroup(Struct, frozen=True, kw_only=True):
     @property
     def behind(self) -> tuple[SearchEntry, ...]:
         """The collapsed entries. A single entry is never collapsed, because the toggle also takes up a line."""
-        return self.entries[VISIBLE:] if len(self.entries) > VISIBLE + 1 else ()
+        return self.entries[VISIBLE_ENTRIES:] if len(self.entries) > VISIBLE_ENTRIES + 1 else ()
 
 
-def matching(noun: str, ones: Iterable[SearchEntry], words: Sequence[str]) -> SearchGroup:
+def group_matching_entries(noun: str, entries: Iterable[SearchEntry], words: Sequence[str]) -> SearchGroup:
     """Return a group of the entries that contain all the words, limited to ``MAX_MATCHES``."""
-    fitting = [one for one in ones if all(word in one.text for word in words)]
-    return SearchGroup(noun=noun, entries=tuple(fitting[:MAX_ANSWERS]), left=max(0, len(fitting) - MAX_ANSWERS))
+    matches = [one for one in entries if all(word in one.text for word in words)]
+    return SearchGroup(noun=noun, entries=tuple(matches[:MAX_MATCHES]), left=max(0, len(matches) - MAX_MATCHES))
 
 
-def fitting(noun: str, ones: Iterable[SearchEntry], room: int) -> SearchGroup:
+def group_fitting_entries(noun: str, candidates: Iterable[SearchEntry], max_bytes: int) -> SearchGroup:
     """Return a group of the leading entries that fit into ``max_bytes``, with a count of the rest."""
     entries: list[SearchEntry] = []
-    left = 0
-    for one in ones:
-        room -= one.size
-        if room >= 0:
-            entries.append(one)
+    omitted = 0
+    for entry in candidates:
+        max_bytes -= entry.size
+        if max_bytes >= 0:
+            entries.append(entry)
         else:
-            left += 1
-    return SearchGroup(noun=noun, entries=tuple(entries), left=left)
+            omitted += 1
+    return SearchGroup(noun=noun, entries=tuple(entries), left=omitted)
 
 
-def shortened(text: str) -> str:
+def shorten_text(text: str) -> str:
     """Reduce text to one line that is short enough for a search entry."""
-    return clipped(one_line(text), _LONGEST)
+    return truncate(one_line(text), _MAX_TEXT_LENGTH)
 
 
-def joined(parts: Iterable[str]) -> str:
+def join_details(parts: Iterable[str]) -> str:
     """Shorten the non-empty parts and join them with middle dots."""
-    return " · ".join(shortened(part) for part in parts if part)
+    return " · ".join(shorten_text(part) for part in parts if part)

@@ -12,19 +12,31 @@ from urllib.parse import quote
 
 from msgspec import Struct
 
+from meshkit_chaos.dashboard.data_sources import RECENT_DELIVERIES, DataSources
 from meshkit_chaos.dashboard.deliveries.page import NEWEST_DELIVERIES
-from meshkit_chaos.dashboard.search.entries import SearchEntry, SearchGroup, fitting, joined, matching, shortened
-from meshkit_chaos.dashboard.search.override_entries import decisions_found, overrides_found, tickets, tickets_of
+from meshkit_chaos.dashboard.search.entries import (
+    SearchEntry,
+    SearchGroup,
+    group_fitting_entries,
+    group_matching_entries,
+    join_details,
+    shorten_text,
+)
+from meshkit_chaos.dashboard.search.override_entries import (
+    build_decision_entries,
+    build_override_entries,
+    collect_override_tickets,
+    tickets_for_scenario,
+)
 from meshkit_chaos.dashboard.shared import paths
-from meshkit_chaos.dashboard.shared.wording import minute
-from meshkit_chaos.dashboard.sources import RECENT_DELIVERIES, Sources
-from meshkit_chaos.deliver.action import Delivery
-from meshkit_chaos.gate.log import LogEntry
+from meshkit_chaos.dashboard.shared.display_formats import format_minute
+from meshkit_chaos.gate.audit_log import LogEntry
 from meshkit_chaos.gate.overrides import Override
-from meshkit_chaos.history.model import Ask, PastInvocation, PastScenario
-from meshkit_chaos.judge.phrases import counted
-from meshkit_chaos.report.escape import one_line
-from meshkit_chaos.scenario.names import name_key, one_spelling
+from meshkit_chaos.history.data_model import PastInvocation, PastScenario, ResultQuery
+from meshkit_chaos.notify.delivery_types import Delivery
+from meshkit_chaos.report.text_escaping import one_line
+from meshkit_chaos.scenario.names import first_spellings, name_key
+from meshkit_chaos.text_formatting import format_count
 
 BUILDS_SEARCHED: Final = 500
 """The number of newest builds that can be found."""
@@ -38,13 +50,13 @@ class SearchPage(Struct, frozen=True, kw_only=True):
     sentence: str
 
 
-def search_page(
+def build_search_page(
     known: Sequence[PastScenario],
-    held: Sequence[PastInvocation],
+    invocations: Sequence[PastInvocation],
     newest: Iterable[PastScenario],
     deliveries: Sequence[Delivery],
     *,
-    question: str,
+    query: str,
     here: str,
     overrides: Sequence[Override] = (),
     log: Sequence[LogEntry] = (),
@@ -54,92 +66,106 @@ def search_page(
     ``known`` holds every scenario, and ``invocations`` are sorted newest first. ``newest`` holds the results whose runs can be
     found, ``deliveries`` the newest deliveries, and ``log`` the entries of the gate log, oldest first.
     """
-    accepted = tickets(overrides, log)
-    every: tuple[tuple[str, int, Iterable[SearchEntry]], ...] = (
-        ("scenario", 130_000, (_scenario(one, tickets_of(one.scenario, accepted), here=here) for one in known)),
-        ("module", 10_000, _places((module for one in known for module in one.modules), here=here)),
-        ("owner", 10_000, _places((one.owner for one in known if one.owner), here=here)),
-        ("build", 40_000, (_build(one, here=here) for one in held)),
-        ("run", 20_000, _runs(newest, here=here)),
-        ("override", 12_000, overrides_found(overrides, here=here)),
-        ("decision", 8_000, decisions_found(log, here=here)),
-        ("message", 20_000, (_message(one, here=here) for one in deliveries)),
+    override_tickets = collect_override_tickets(overrides, log)
+    kinds: tuple[tuple[str, int, Iterable[SearchEntry]], ...] = (
+        (
+            "scenario",
+            130_000,
+            (_scenario_entry(one, tickets_for_scenario(one.scenario, override_tickets), here=here) for one in known),
+        ),
+        ("module", 10_000, _grid_filter_entries((module for one in known for module in one.modules), here=here)),
+        ("owner", 10_000, _grid_filter_entries((one.owner for one in known if one.owner), here=here)),
+        ("build", 40_000, (_invocation_entry(one, here=here) for one in invocations)),
+        ("run", 20_000, _run_entries(newest, here=here)),
+        ("override", 12_000, build_override_entries(overrides, here=here)),
+        ("decision", 8_000, build_decision_entries(log, here=here)),
+        ("message", 20_000, (_delivery_entry(one, here=here) for one in deliveries)),
     )
-    words = name_key(one_line(question)).split()
-    groups = tuple(matching(noun, ones, words) if words else fitting(noun, ones, room) for noun, room, ones in every)
+    words = name_key(one_line(query)).split()
+    groups = tuple(
+        group_matching_entries(noun, entries, words) if words else group_fitting_entries(noun, entries, max_bytes)
+        for noun, max_bytes, entries in kinds
+    )
     shown = tuple(group for group in groups if group.entries)
     count = sum(len(group.entries) + group.left for group in shown)
-    return SearchPage(question=one_line(question), groups=shown, sentence=_sentence(count, asked=bool(words)))
+    return SearchPage(question=one_line(query), groups=shown, sentence=_summarize_search(count, has_query=bool(words)))
 
 
-def _sentence(count: int, *, asked: bool) -> str:
+def _summarize_search(count: int, *, has_query: bool) -> str:
     """Return the number of results as text, or a hint about what can be searched if there is no query."""
-    if not asked:
+    if not has_query:
         return "by scenario, module, owner, tag, commit, version, run, override or ticket"
-    return f"{counted(count, 'result')} found" if count else "nothing matches all of these words"
+    return f"{format_count(count, 'result')} found" if count else "nothing matches all of these words"
 
 
-def _scenario(one: PastScenario, by: Iterable[str], *, here: str) -> SearchEntry:
+def _scenario_entry(result: PastScenario, tickets: Iterable[str], *, here: str) -> SearchEntry:
     """Build the search entry for a scenario, which can also be found by the tickets of its overrides."""
-    parts = (one.scenario, one.owner, one.severity, *one.modules, *(f"#{tag}" for tag in one.tags), one.verdict)
-    more = (*parts, *(f"override {ticket}" for ticket in by))
-    href = paths.relative(paths.scenario(one.scenario), here=here)
-    return SearchEntry(title=shortened(one.title or one.scenario), href=href, detail=joined(more))
+    parts = (
+        result.scenario,
+        result.owner,
+        result.severity,
+        *result.modules,
+        *(f"#{tag}" for tag in result.tags),
+        result.verdict,
+    )
+    details = (*parts, *(f"override {ticket}" for ticket in tickets))
+    href = paths.relative(paths.scenario_page(result.scenario), here=here)
+    return SearchEntry(title=shorten_text(result.title or result.scenario), href=href, detail=join_details(details))
 
 
-def _places(names: Iterable[str], *, here: str) -> Iterator[SearchEntry]:
+def _grid_filter_entries(names: Iterable[str], *, here: str) -> Iterator[SearchEntry]:
     """Yield search entries for module or owner names, which have no page and link to the filtered Grid page."""
     grid = paths.relative(paths.GRID, here=here)
-    for name in sorted(one_spelling(names).values()):
-        yield SearchEntry(title=shortened(name), href=f"{grid}#filter={quote(name.encode('utf-8', 'replace'), safe='')}")
+    for name in sorted(first_spellings(names).values()):
+        yield SearchEntry(title=shorten_text(name), href=f"{grid}#filter={quote(name.encode('utf-8', 'replace'), safe='')}")
 
 
-def _build(one: PastInvocation, *, here: str) -> SearchEntry:
+def _invocation_entry(invocation: PastInvocation, *, here: str) -> SearchEntry:
     """Build the search entry for an invocation, which can be found by the build that it tested."""
-    parts = [f"{key} {value}" for key, value in sorted(one.subject.items())]
+    parts = [f"{key} {value}" for key, value in sorted(invocation.subject.items())]
     return SearchEntry(
-        title=minute(one.at),
-        href=paths.relative(paths.invocation(one.invocation), here=here),
-        detail=joined((*parts, one.verdict, one.invocation)),
+        title=format_minute(invocation.at),
+        href=paths.relative(paths.invocation_page(invocation.invocation), here=here),
+        detail=join_details((*parts, invocation.verdict, invocation.invocation)),
     )
 
 
-def _runs(results: Iterable[PastScenario], *, here: str) -> Iterator[SearchEntry]:
+def _run_entries(results: Iterable[PastScenario], *, here: str) -> Iterator[SearchEntry]:
     """Yield a search entry for each run of the results."""
-    for one in results:
-        for run in one.runs:
+    for result in results:
+        for run in result.runs:
             yield SearchEntry(
-                title=shortened(run.run),
-                href=paths.relative(paths.run(run.run), here=here),
-                detail=joined((one.scenario, minute(one.at), run.verdict)),
+                title=shorten_text(run.run),
+                href=paths.relative(paths.run_page(run.run), here=here),
+                detail=join_details((result.scenario, format_minute(result.at), run.verdict)),
             )
 
 
-def _message(one: Delivery, *, here: str) -> SearchEntry:
+def _delivery_entry(delivery: Delivery, *, here: str) -> SearchEntry:
     """Build the search entry for a message or ticket.
 
     Its link comes from a remote server, so only http and https links are used.
     """
-    url = one.receipt.url if one.receipt is not None else ""
+    url = delivery.receipt.url if delivery.receipt is not None else ""
     href = url if url.startswith(("https://", "http://")) else paths.relative(paths.DELIVERIES, here=here)
-    did = one.receipt.did if one.receipt is not None else ""
-    more = (one.action.channel, one.action.occasion, one.became, did)
-    return SearchEntry(title=shortened(one.action.message.title), href=href, detail=joined(more))
+    outcome = delivery.receipt.did if delivery.receipt is not None else ""
+    details = (delivery.action.channel, delivery.action.occasion, delivery.display_state, outcome)
+    return SearchEntry(title=shorten_text(delivery.action.message.title), href=href, detail=join_details(details))
 
 
-def search_text(sources: Sources, here: str, parameters: Mapping[str, str]) -> str:
+def render_search_page(sources: DataSources, here: str, parameters: Mapping[str, str]) -> str:
     """Render the Search page as HTML, with the results for ``?q=`` or else the search index."""
-    question = parameters.get("q", "")
-    newest = sources.reader.results(Ask(newest=1, invalidated=True))
-    held = sources.reader.newest(BUILDS_SEARCHED)
-    made = search_page(
+    query = parameters.get("q", "")
+    newest = sources.reader.results(ResultQuery(newest=1, invalidated=True))
+    invocations = sources.reader.newest(BUILDS_SEARCHED)
+    view = build_search_page(
         sources.reader.known(),
-        held,
+        invocations,
         newest,
-        sources.deliveries(NEWEST_DELIVERIES if question else RECENT_DELIVERIES),
-        question=question,
+        sources.deliveries(NEWEST_DELIVERIES if query else RECENT_DELIVERIES),
+        query=query,
         here=here,
         overrides=sources.gate_files.overrides().entries,
         log=sources.log_entries(),
     )
-    return sources.page("search.html.j2", here=here, title="Search", search=made, served=sources.settings.served)
+    return sources.page("search.html.j2", here=here, title="Search", search=view, served=sources.settings.served)

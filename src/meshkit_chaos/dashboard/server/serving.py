@@ -1,4 +1,4 @@
-"""Serving the dashboard: the real parts put together, and the server's own settings. Refuses to start where it cannot serve."""
+"""Configure and start the dashboard's web server. It does not start if a package or the port is unavailable."""
 
 from __future__ import annotations
 
@@ -15,12 +15,15 @@ from meshkit_chaos.history.opening import open_project
 from meshkit_chaos.logs import logger
 
 if TYPE_CHECKING:
-    from meshkit_chaos.dashboard.server.app import ServerParts
-    from meshkit_chaos.history.index import History
+    from meshkit_chaos.dashboard.server.app import ServerComponents
+    from meshkit_chaos.history.repository import History
 
 GARBAGE: Final = (100_000, 50, 100)
-"""When the interpreter looks for cycles. Thousands of remembered results are no garbage, and with its usual numbers it looks
-through all of them in the middle of a page: 200 ms where the page takes 30."""
+"""The garbage collector's thresholds.
+
+With the defaults, it scans thousands of cached results while a page is rendered, which takes 200 ms for a page that needs 30
+ms.
+"""
 SETTINGS: Final[dict[str, Any]] = {
     "log_level": "warning",
     "access_log": False,
@@ -32,15 +35,18 @@ SETTINGS: Final[dict[str, Any]] = {
     "limit_concurrency": 500,
     "timeout_graceful_shutdown": 5,
 }
-"""Of the server. Whoever comes beyond ``limit_concurrency`` is told to come again; answers under way have 5 s at the end."""
+"""Uvicorn's settings. Requests over ``limit_concurrency`` get a 503, and open responses get 5 s at shutdown."""
 
 
 def serve(*, history: str, artifacts: str | None, host: str, port: int, **options: Any) -> None:
-    """Until it is interrupted or told to end. Raises CannotRun where what serves is not installed, and HistoryProblem."""
-    try:
-        import uvicorn  # noqa: PLC0415  # an extra, which may be missing
+    """Serve the dashboard until SIGINT or SIGTERM.
 
-        from meshkit_chaos.dashboard.server.app import application  # noqa: PLC0415  # an extra, which may be missing
+    Raises CannotRun if the server's packages are not installed or the port is unavailable, and HistoryProblem.
+    """
+    try:
+        import uvicorn  # noqa: PLC0415  # optional extra
+
+        from meshkit_chaos.dashboard.server.app import create_app  # noqa: PLC0415  # optional extra
     except ImportError as error:
         raise CannotRun(
             f"the dashboard server needs {error.name}, which is not installed",
@@ -48,21 +54,21 @@ def serve(*, history: str, artifacts: str | None, host: str, port: int, **option
         ) from error
     gc.set_threshold(*GARBAGE)
     with open_project(history, artifacts=artifacts, name=options["project"]) as opened:
-        opened.database.only_read()
+        opened.database.make_read_only()
         served = served_parts(opened, host=host, **options)
         with listening(host, port) as door:
             logger.info(
                 f"serving {opened.database.name} on http://{_bracketed(host)}:{door.getsockname()[1]}; press Ctrl-C to stop"
             )
-            server = uvicorn.Server(uvicorn.Config(application(served), **SETTINGS))
+            server = uvicorn.Server(uvicorn.Config(create_app(served), **SETTINGS))
             for wanted in (signal.SIGINT, signal.SIGTERM):
-                # the server raises them once more when it has ended: being told to end is no failure
+                # uvicorn raises the signal again after shutdown, and a requested stop is not a failure
                 signal.signal(wanted, lambda *_: None)
             server.run(sockets=[door])
 
 
 def listening(host: str, port: int) -> socket.socket:
-    """The place where people come in. Raises CannotRun where it cannot be had."""
+    """Return a TCP socket that listens on the host and port. Raises CannotRun if it cannot be bound."""
     try:
         family = socket.AF_INET6 if ":" in host else socket.AF_INET
         return socket.create_server((host, port), family=family, backlog=512)
@@ -74,30 +80,34 @@ def listening(host: str, port: int) -> socket.socket:
 
 
 def _bracketed(host: str) -> str:
+    """Return the host for use in a URL, with brackets around an IPv6 address."""
     return f"[{host}]" if ":" in host else host
 
 
 def served_parts(
     history: History, *, host: str, names: tuple[str, ...] = (), runs: Path | None = None, **shown: Any
-) -> ServerParts:
-    """What is served of a history. ``names``: that people reach it by, beside loopback and ``host``."""
-    from meshkit_chaos.dashboard.monitoring.feeds import Feeds  # noqa: PLC0415  # only here
-    from meshkit_chaos.dashboard.server.api import Api  # noqa: PLC0415  # only here
-    from meshkit_chaos.dashboard.server.app import LOOPBACK, ServerParts  # noqa: PLC0415  # only here
-    from meshkit_chaos.dashboard.server.thread_safety import build_types  # noqa: PLC0415  # only here
-    from meshkit_chaos.dashboard.shared.downloads import download  # noqa: PLC0415  # only here
-    from meshkit_chaos.dashboard.shared.runs_in_progress import RunWatcher  # noqa: PLC0415  # only here
-    from meshkit_chaos.dashboard.site import Site  # noqa: PLC0415  # only here
+) -> ServerComponents:
+    """Build the site, feeds, API and downloads that the server provides for a history.
 
-    build_types()
+    ``names`` are the host names that it accepts in addition to loopback and ``host``.
+    """
+    from meshkit_chaos.dashboard.monitoring.status_feeds import StatusFeeds  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.dashboard.server.api import Api  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.dashboard.server.app import LOOPBACK_HOSTS, ServerComponents  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.dashboard.server.thread_safety import preload_msgspec_types  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.dashboard.shared.downloads import load_download  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.dashboard.shared.runs_in_progress import RunWatcher  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.dashboard.site import Site  # noqa: PLC0415  # start-up time
+
+    preload_msgspec_types()
     made_of = sources(history, **shown, runs=runs, served=True)
-    feeds = Feeds(made_of)
-    return ServerParts(
+    feeds = StatusFeeds(made_of)
+    return ServerComponents(
         site=Site(made_of),
         feeds=feeds,
         api=Api(made_of.reader, feeds, made_of.evidence),
         traffic=made_of.gate.traffic,
-        download=lambda path: download(history.database, history.store, path),
+        download=lambda path: load_download(history.database, history.store, path),
         watch=(lambda: RunWatcher(runs, SystemClock())) if runs is not None else None,
-        hosts=LOOPBACK | {_bracketed(host), *names},
+        hosts=LOOPBACK_HOSTS | {_bracketed(host), *names},
     )

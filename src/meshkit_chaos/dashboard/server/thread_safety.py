@@ -15,41 +15,41 @@ import msgspec
 
 from meshkit_chaos.campaign.log import Line
 from meshkit_chaos.campaign.results import Results
-from meshkit_chaos.dashboard.sources import OpenEvidence
-from meshkit_chaos.deliver.action import Action, Receipt
+from meshkit_chaos.dashboard.data_sources import EvidenceOpener
 from meshkit_chaos.errors import HistoryProblem
-from meshkit_chaos.gate.log import LogEntry
-from meshkit_chaos.history.logs import About
+from meshkit_chaos.gate.audit_log import LogEntry
+from meshkit_chaos.history.member_logs import LogManifest
 from meshkit_chaos.journal import events as ev
-from meshkit_chaos.slo.codec import convert
+from meshkit_chaos.json_codec import convert
+from meshkit_chaos.notify.delivery_types import NotifyAction, Receipt
 
-_PATIENCE: Final = 30.0
-_READ: Final[tuple[Any, ...]] = (ev.AnyEvent, Line, LogEntry, Action, Receipt, About)
+_LOCK_TIMEOUT_S: Final = 30.0
+_DECODED_TYPES: Final[tuple[Any, ...]] = (ev.AnyEvent, Line, LogEntry, NotifyAction, Receipt, LogManifest)
 
 
-def build_types() -> None:
+def preload_msgspec_types() -> None:
     """Make msgspec inspect every type that pages decode. Call this before starting threads."""
-    for wanted in _READ:
+    for decoded_type in _DECODED_TYPES:
         with contextlib.suppress(msgspec.ValidationError):  # fails, but the type is now cached
-            convert({}, wanted)
+            convert({}, decoded_type)
 
 
-def one_at_a_time(evidence: OpenEvidence) -> OpenEvidence:
+def serialize_evidence_access(evidence: EvidenceOpener) -> EvidenceOpener:
     """Wrap an evidence opener so that only one thread at a time has evidence open.
 
     The wrapper raises HistoryProblem if it times out waiting for other threads.
     """
-    turn = Lock()
+    lock = Lock()
 
     @contextlib.contextmanager
-    def opened(invocation: str) -> Iterator[Results | None]:
+    def open_with_lock(invocation: str) -> Iterator[Results | None]:
         """Open the evidence of an invocation while holding the lock. Raise HistoryProblem on timeout."""
-        if not turn.acquire(timeout=_PATIENCE):
+        if not lock.acquire(timeout=_LOCK_TIMEOUT_S):
             raise HistoryProblem("the server is busy reading evidence for other requests", hint="try again shortly")
         try:
             with evidence(invocation) as results:
                 yield results
         finally:
-            turn.release()
+            lock.release()
 
-    return opened
+    return open_with_lock

@@ -12,16 +12,16 @@ from typing import Final
 
 from msgspec import Struct
 
-from meshkit_chaos.dashboard.shared.releases import TRUNK, Rank, no_ranks
-from meshkit_chaos.history.model import PastScenario
-from meshkit_chaos.report.escape import clipped, one_line
+from meshkit_chaos.dashboard.shared.releases import TRUNK, BranchRanker, rank_all_equal
+from meshkit_chaos.history.data_model import PastScenario
+from meshkit_chaos.report.text_escaping import one_line, truncate
 
-_LONGEST: Final = 60
-_NAMELESS: Final = "no branch"
-_CUT: Final = 48
+_MAX_NAME_LENGTH: Final = 60
+_NO_BRANCH_LABEL: Final = "no branch"
+_TRUNCATED_LENGTH: Final = 48
 
 
-class Branch(Struct, frozen=True, kw_only=True):
+class BranchResults(Struct, frozen=True, kw_only=True):
     """The results of one scenario on one branch.
 
     ``words`` is the branch's display name. ``results`` is sorted newest first and is never empty.
@@ -36,35 +36,35 @@ def branch_of(subject: Mapping[str, str]) -> str:
     return subject.get("branch", "")
 
 
-def branch_words(subject: Mapping[str, str]) -> str:
+def format_branch_name(subject: Mapping[str, str]) -> str:
     """Return the display name of a subject's branch. A name that must be altered gets a short hash to stay unique."""
     name = branch_of(subject)
     shown = one_line(name)
-    if not name or (shown == name != _NAMELESS and len(name) <= _LONGEST):
-        return name or _NAMELESS
-    return f"{clipped(shown, _CUT)} ({hashlib.sha256(name.encode('utf-8', 'replace')).hexdigest()[:6]})"
+    if not name or (shown == name != _NO_BRANCH_LABEL and len(name) <= _MAX_NAME_LENGTH):
+        return name or _NO_BRANCH_LABEL
+    return f"{truncate(shown, _TRUNCATED_LENGTH)} ({hashlib.sha256(name.encode('utf-8', 'replace')).hexdigest()[:6]})"
 
 
-def by_branch(results: Sequence[PastScenario], rank: Rank = no_ranks) -> tuple[Branch, ...]:
+def group_by_branch(results: Sequence[PastScenario], rank: BranchRanker = rank_all_equal) -> tuple[BranchResults, ...]:
     """Group a scenario's results by branch, with the most important branch first.
 
     The trunk comes first if any of its runs passed or failed. Other branches are ordered by their number of such runs, and then
     by recency.
     """
-    held: dict[str, list[PastScenario]] = {}
-    for one in results:
-        held.setdefault(branch_of(one.subject), []).append(one)
+    grouped: dict[str, list[PastScenario]] = {}
+    for result in results:
+        grouped.setdefault(branch_of(result.subject), []).append(result)
 
-    def weight(ones: list[PastScenario]) -> tuple[bool, int, int]:
+    def importance(group: list[PastScenario]) -> tuple[bool, int, int]:
         """Return a sort key that ranks a branch by whether it is the trunk, by its number of runs, and by recency."""
-        telling = len(failed_runs(ones))
-        return telling > 0 and rank(branch_of(ones[0].subject)) == TRUNK, telling, ones[0].at
+        decided = len(run_failure_flags(group))
+        return decided > 0 and rank(branch_of(group[0].subject)) == TRUNK, decided, group[0].at
 
-    leading = sorted(held.values(), key=weight, reverse=True)
-    return tuple(Branch(words=branch_words(ones[0].subject), results=tuple(ones)) for ones in leading)
+    ordered = sorted(grouped.values(), key=importance, reverse=True)
+    return tuple(BranchResults(words=format_branch_name(group[0].subject), results=tuple(group)) for group in ordered)
 
 
-def failed_runs(results: Sequence[PastScenario]) -> list[bool]:
+def run_failure_flags(results: Sequence[PastScenario]) -> list[bool]:
     """Return, for each run that passed or failed, whether it failed. Runs marked invalid are skipped."""
     runs = (run for one in results for run in one.runs if not run.invalidated)
     return [run.verdict == "fail" for run in runs if run.verdict in ("pass", "fail")]

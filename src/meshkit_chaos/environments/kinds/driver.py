@@ -12,16 +12,17 @@ from pathlib import Path
 from typing import Any, Protocol, cast
 
 from meshkit_chaos.clock import Clock
-from meshkit_chaos.environments.permission import Allowed
+from meshkit_chaos.environments.command_allowlist import Allowlist
 from meshkit_chaos.environments.protocol import Environment
 from meshkit_chaos.environments.secrets import Secrets
 from meshkit_chaos.environments.state import EnvironmentState
-from meshkit_chaos.errors import CannotRun, EnvironmentProblem, UsageError
+from meshkit_chaos.errors import CannotRun, EnvironmentProblem, PluginError, UsageError
 from meshkit_chaos.faults import MemberState
 from meshkit_chaos.journal.events import LogCollected, ProblemNoted
 from meshkit_chaos.plan import Plan
 from meshkit_chaos.scenario.environment import EnvironmentDescription
-from meshkit_chaos.scenario.kinds.table import home_of
+from meshkit_chaos.scenario.kinds.registry import packages_of_kind
+from meshkit_chaos.scenario.kinds.table import KINDS
 from meshkit_chaos.scenario.model import Scenario
 
 
@@ -41,7 +42,7 @@ class StandingEnvironment(Environment, Protocol):
         """Whether the saved state can still describe the running members, which is not so for local ones after a reboot."""
         ...
 
-    def allow(self, more: Allowed) -> None:
+    def allow(self, commands: Allowlist) -> None:
         """Add commands to the environment's allowlist."""
         ...
 
@@ -66,8 +67,8 @@ class EnvironmentRequest:
     folder: Path
     id: str
     marker: str
-    given: Mapping[str, str]
-    may_run: Allowed
+    variables: Mapping[str, str]
+    may_run: Allowlist
     plan: Plan | None = None
 
 
@@ -83,7 +84,7 @@ class Driver:
     local = False
     """Whether members are processes on this machine, which must then have enough resources for them."""
 
-    def planned(self, request: EnvironmentRequest) -> StandingEnvironment:
+    def prepare_deployment(self, request: EnvironmentRequest) -> StandingEnvironment:
         """Return a new environment that is ready for ``deploy``, without starting any member.
 
         No deadline applies yet, so slow preparation belongs here. Raises CannotRun if this kind cannot be deployed.
@@ -97,7 +98,7 @@ class Driver:
         """
         raise CannotRun(f"an environment of kind {request.description.kind} cannot be attached to")
 
-    def in_virtual_time(self, request: EnvironmentRequest, clock: Clock) -> Environment:
+    def create_simulation(self, request: EnvironmentRequest, clock: Clock) -> Environment:
         """Return an environment that runs in virtual time on ``clock``. Raises CannotRun if this kind cannot do that."""
         raise CannotRun(f"an environment of kind {request.description.kind} does not run in virtual time")
 
@@ -110,7 +111,7 @@ class Driver:
             f"an environment of kind {state.description.kind} has no saved state, but {folder} contains one"
         )
 
-    def halt(self, marker: str, *, data: str) -> None:
+    def kill_members(self, marker: str, *, data: str) -> None:
         """Kill the members that a dead runner deployed, using only the marker and the data directory ``data``.
 
         This is called before the saved state is read, because reading it may fail.
@@ -127,36 +128,36 @@ class Driver:
         """Copy the members' logs to ``into`` before teardown, with secrets redacted, and return the journal events."""
         return []
 
-    def refuse_impossible(self, description: EnvironmentDescription) -> None:
+    def require_deployable(self, description: EnvironmentDescription) -> None:
         """Raise CannotRun if the environment cannot be deployed from this machine. Called once, before the first run."""
 
-    def obstacles(self, description: EnvironmentDescription) -> Iterable[str]:
+    def find_deployment_problems(self, description: EnvironmentDescription) -> Iterable[str]:
         """Return the reasons why this machine cannot deploy the environment, for the ``plan`` command to report.
 
         This may be a subset of what ``require_deployable`` checks.
         """
         return ()
 
-    def lacking(self, plan: Plan) -> Iterable[str]:
+    def find_unsupported_faults(self, plan: Plan) -> Iterable[str]:
         """Return a message for each fault of a plan that the environment file allows but that is impossible here."""
         return ()
 
-    def warnings(self, plans: Sequence[Plan]) -> Iterable[str]:
+    def find_plan_warnings(self, plans: Sequence[Plan]) -> Iterable[str]:
         """Return warnings about conditions that let these plans run here but may keep them from passing.
 
         ``plans`` has at least one plan.
         """
         return ()
 
-    def missing_programs(self, state: EnvironmentState) -> tuple[str, ...]:
+    def find_missing_programs(self, state: EnvironmentState) -> tuple[str, ...]:
         """Return the programs that this machine lacks to revert faults in a registered environment."""
         return ()
 
-    def runner_needs(self, description: EnvironmentDescription) -> Iterable[str]:
+    def describe_ci_requirements(self, description: EnvironmentDescription) -> Iterable[str]:
         """Describe what a hosted CI runner may lack to run this environment, each with its remedy."""
         return ()
 
-    def permissions(
+    def build_permission_manifests(
         self, description: EnvironmentDescription, scenarios: Sequence[Scenario], *, account: str
     ) -> list[dict[str, Any]]:
         """Return the manifests that an administrator applies so that ``account`` can run these scenarios, and no more.
@@ -172,25 +173,34 @@ class Driver:
         """Return each member's metrics address, or None if the addresses are known only once the environment is up."""
         return None
 
-    def needs_own_client(self, description: EnvironmentDescription) -> bool:
+    def needs_environment_client(self, description: EnvironmentDescription) -> bool:
         """Return whether members can be scraped only through the environment's own HTTP ``client``."""
         return True
 
-    def runs_here(self, description: EnvironmentDescription) -> bool:
+    def has_local_members(self, description: EnvironmentDescription) -> bool:
         """Return whether members run on this machine, so that its load can explain their failures."""
         return self.local
 
-    def pid_finder(self, environment: Environment) -> Callable[[], list[int]] | None:
+    def build_pid_finder(self, environment: Environment) -> Callable[[], list[int]] | None:
         """Return a function that lists the pids of the members on this machine, or None if they cannot be identified."""
         return None
 
 
-def driver_of(description: EnvironmentDescription) -> Driver:
+def load_driver(description: EnvironmentDescription) -> Driver:
     """Import and return the driver for an environment's kind."""
-    return cast(Driver, import_module(f"{home_of(description.kind).acting}.driver").DRIVER)
+    return cast(Driver, import_module(f"{packages_of_kind(description.kind).acting}.driver").DRIVER)
 
 
-def refuse_lacking(plan: Plan) -> None:
+def require_supported_faults(plan: Plan) -> None:
     """Raise CannotRun, with every reason, if the plan has faults that its environment cannot inject here."""
-    if reasons := "; ".join(dict.fromkeys(driver_of(plan.environment).lacking(plan))):
+    if reasons := "; ".join(dict.fromkeys(load_driver(plan.environment).find_unsupported_faults(plan))):
         raise CannotRun(reasons)
+
+
+def require_complete_plugin(environment: object, kind: str) -> None:
+    """Raise PluginError if a plug-in's environment lacks a method. Otherwise only the watchdog might notice, during a fault."""
+    required = (name for protocol in (Environment, StandingEnvironment) for name in vars(protocol) if not name.startswith("_"))
+    if kind not in KINDS and (missing := [name for name in required if not hasattr(environment, name)]):
+        raise PluginError(
+            f"the environment of the plug-in {kind!r} lacks {', '.join(missing)}", hint="fix or upgrade that package"
+        )

@@ -1,9 +1,9 @@
-"""The store of the stand-in's leases: a process of its own, because a mesh that brings no store depends on one, and feels it.
+"""The lease store for the MeshKit stand-in. It is a separate process, so that faults can target it as a dependency.
 
-It hands out one lease a scope. Its own clock says when one is over. Whoever takes a lease gets a fence token that nobody had
-before; so that this holds when the store itself is restarted, all leases stand in a file.
+It grants one lease per scope, and expires leases by its own clock. Each acquisition gets a new fence token. All leases are
+saved in a file, so that tokens stay unique after a restart.
 
-    python3 lease_store.py HOST PORT FILE
+Usage: ``python3 lease_store.py HOST PORT FILE``
 """
 
 from __future__ import annotations
@@ -19,18 +19,19 @@ from typing import Any
 
 
 def stamp(seconds: float) -> str:
+    """Format a Unix time in seconds as an ISO 8601 timestamp in UTC."""
     return datetime.fromtimestamp(seconds, UTC).isoformat()
 
 
 class Store:
-    """Leases by scope. ``until`` is in seconds since 1970: the file outlives the process."""
+    """The leases by scope, saved in a file. ``until`` is a Unix time, because the file outlives the process."""
 
     def __init__(self, file: Path) -> None:
         self.file, self.lock = file, threading.Lock()
         self.leases: dict[str, dict[str, Any]] = json.loads(file.read_text("utf-8")) if file.exists() else {}
 
     def answer(self, action: str, asked: dict[str, Any]) -> dict[str, Any]:
-        """Do what is asked where it may be done; give the lease as it is then, with the seconds that are left of it."""
+        """Acquire, renew, release or get a lease as far as allowed, and return it with its remaining seconds."""
         now = asked.get("now", time.time())
         with self.lock:
             lease = self.leases.setdefault(asked["scope"], {"leaderId": "", "fenceToken": 0, "until": 0.0, "since": 0.0})
@@ -46,11 +47,13 @@ class Store:
             return self._told(asked["scope"], lease, now)
 
     def _keep(self) -> None:
+        """Save all leases to the file atomically."""
         new = self.file.with_suffix(".new")
         new.write_text(json.dumps(self.leases), encoding="utf-8")
         new.replace(self.file)
 
     def _told(self, scope: str, lease: dict[str, Any], now: float) -> dict[str, Any]:
+        """Return a lease as the JSON object that clients receive, including its remaining seconds."""
         return {
             "scope": scope, "scopeKind": "global", "leaderId": lease["leaderId"], "term": lease["fenceToken"],
             "fenceToken": lease["fenceToken"], "issuedAt": stamp(lease["since"]), "expiresAt": stamp(lease["until"]),
@@ -59,18 +62,24 @@ class Store:
 
 
 class Answers(BaseHTTPRequestHandler):
-    """``POST /acquire``, ``/renew``, ``/release`` and ``/get`` with a scope; ``GET`` says that it is there."""
+    """The lease store's HTTP handler.
+
+    ``POST /acquire``, ``/renew``, ``/release`` and ``/get`` take a scope. ``GET`` is a health check.
+    """
 
     store: Store
 
-    def do_GET(self) -> None:  # the name that http.server asks for
+    def do_GET(self) -> None:  # name required by http.server
+        """Respond to a health check with the number of leases."""
         self._say({"leases": len(self.store.leases)})
 
-    def do_POST(self) -> None:  # the name that http.server asks for
+    def do_POST(self) -> None:  # name required by http.server
+        """Perform the lease action that the path names, and respond with the lease."""
         asked = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
         self._say(self.store.answer(self.path.strip("/"), asked))
 
     def _say(self, answer: object) -> None:
+        """Send a JSON response with status 200."""
         data = json.dumps(answer).encode()
         self.send_response(200)
         self.send_header("Content-Type", "application/json")
@@ -79,10 +88,11 @@ class Answers(BaseHTTPRequestHandler):
         self.wfile.write(data)
 
     def log_message(self, *args: object) -> None:
-        """Requests are not logged: there are many."""
+        """Suppress the request log, which would be too large."""
 
 
 def main() -> None:
+    """Serve the lease store with the host, port and file given on the command line."""
     host, port, file = sys.argv[1:]
     Answers.store = Store(Path(file))
     ThreadingHTTPServer((host, int(port)), Answers).serve_forever()

@@ -1,17 +1,17 @@
-"""A stand-in for one node of MeshKit, for places without .NET: it is not MeshKit, and shares no code with it.
+"""A stand-in for one MeshKit node, for machines without .NET. It is not MeshKit, and shares no code with it.
 
-It speaks what can be seen of a real node from outside: the control API, the metrics under their names, gossip between processes
-and leases with fencing in a shared store (``lease_store.py`` beside this). Its times are MeshKit's. Settings are environment
-variables; ``MESH_FAULTS`` switches faults on, each of which breaks a promise that the stand-in keeps otherwise:
+It imitates what a real node shows from outside: the control API, the metric names, gossip between processes, and leases with
+fencing in a shared store (``lease_store.py``). It uses MeshKit's timings, and is configured by environment variables.
+``MESH_FAULTS`` enables deliberate bugs, each of which breaks one guarantee:
 
-* ``stale-last-seen``: believes what others report of when a node was last seen, also where it knows better
-* ``local-clock``: ends other nodes' leases by its own clock
-* ``no-step-down``: goes on saying that it leads when its lease is over
+* ``stale-last-seen``: accepts other nodes' last-seen times even if it has newer ones
+* ``local-clock``: expires other nodes' leases by its own clock
+* ``no-step-down``: still claims to be the leader after its lease has expired
 * ``slow-join``: counts a new node only after five seconds
-* ``drain-ignored``: says that it is drained, and keeps its lease when it ends
-* ``deaf-leader``: leads, and stands for election, although it hears no other node
-* ``no-downgrade``: gossips by HTTP/3 or not at all
-* ``any-certificate``: gossips with whoever shows any certificate, or none
+* ``drain-ignored``: reports that it is drained, but keeps its lease when it exits
+* ``deaf-leader``: leads and stands for election although it hears no other node
+* ``no-downgrade``: gossips only over HTTP/3, with no fallback
+* ``any-certificate``: gossips with peers that present any certificate, or none
 """
 
 from __future__ import annotations
@@ -59,12 +59,13 @@ SEEKING = 0.2
 
 
 def setting(name: str, usual: str = "") -> str:
+    """Return the environment variable ``MESH_<name>``, or the default ``usual`` if it is unset."""
     return os.environ.get(f"MESH_{name}", usual)
 
 
 @dataclass(frozen=True)
 class Times:
-    """Seconds, as MeshKit has them; ``MESH_FASTER=4`` lets everything go four times as fast."""
+    """MeshKit's intervals and timeouts in seconds. ``MESH_FASTER=4`` makes everything four times as fast."""
 
     faster: float = float(setting("FASTER", "1"))
     lease: float = float(setting("LEASE", "8")) / faster
@@ -79,7 +80,10 @@ class Times:
 
 
 def by_tls(*, server: bool) -> ssl.SSLContext | None:
-    """For one new connection: a certificate that was replaced is shown at once. None where nodes have none."""
+    """Build the TLS context for one new connection, or return None if nodes have no certificates.
+
+    The certificate is loaded each time, so that a replacement takes effect at once.
+    """
     if not setting("CERT"):
         return None
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER if server else ssl.PROTOCOL_TLS_CLIENT)
@@ -92,13 +96,14 @@ def by_tls(*, server: bool) -> ssl.SSLContext | None:
 
 
 def stamp(seconds: float) -> str:
+    """Format a Unix time in seconds as an ISO 8601 timestamp in UTC."""
     return datetime.fromtimestamp(seconds, UTC).isoformat()
 
 
 class Metrics:
-    """Series by instrument. They are written as OpenTelemetry's exporter for Prometheus does: with the unit, and ``_total``.
+    """The node's metrics, named as OpenTelemetry's Prometheus exporter does: with the unit and ``_total``.
 
-    ``MESH_NAMES=plain`` leaves both out, ``MESH_NAMES=dots`` writes names as the instruments have them, as other exporters do.
+    To imitate other exporters, ``MESH_NAMES=plain`` omits both suffixes and ``MESH_NAMES=dots`` uses dotted names.
     """
 
     def __init__(self) -> None:
@@ -106,22 +111,27 @@ class Metrics:
         self._values: dict[str, dict[tuple[str, str], float]] = {}
 
     def _labels(self, name: str, labels: dict[str, str]) -> str:
+        """Format the labels of a series, adding the OpenTelemetry scope of the instrument ``name``."""
         scope = {"otel_scope_name": f"OmniRelay.Core.{INSTRUMENTS[name][2]}"}
         return ",".join(f'{key}="{value}"' for key, value in {**scope, **labels}.items())
 
     def set(self, name: str, value: float, **labels: str) -> None:
+        """Set a gauge."""
         with self._lock:
             self._values.setdefault(name, {})["", self._labels(name, labels)] = value
 
     def add(self, name: str, value: float = 1, **labels: str) -> None:
+        """Increment a counter."""
         with self._lock:
             self._add(name, "", self._labels(name, labels), value)
 
     def _add(self, name: str, ending: str, labels: str, value: float) -> None:
+        """Add to the series with the name suffix ``ending``. The caller must hold the lock."""
         values = self._values.setdefault(name, {})
         values[ending, labels] = values.get((ending, labels), 0) + value
 
     def observe(self, name: str, value: float, **labels: str) -> None:
+        """Record a value in a histogram."""
         own = self._labels(name, labels)
         with self._lock:
             for bound in (*BOUNDS, "+Inf"):
@@ -130,9 +140,11 @@ class Metrics:
             self._add(name, "_count", own, 1)
 
     def page(self) -> str:
+        """Return all metrics in the Prometheus text format."""
         return "".join(self._lines())
 
     def _lines(self) -> Iterator[str]:
+        """Yield the lines of the Prometheus metrics page."""
         now = int(time.time() * 1000)
         with self._lock:
             for instrument, values in self._values.items():
@@ -166,7 +178,7 @@ METRICS = Metrics()
 
 
 def exported(instrument: str) -> str:
-    """What the instrument is called on the page."""
+    """Return the name under which an instrument appears on the metrics page."""
     kind, unit, _ = INSTRUMENTS[instrument]
     match setting("NAMES", "otel"):
         case "plain":
@@ -178,7 +190,7 @@ def exported(instrument: str) -> str:
 
 @dataclass
 class Peer:
-    """What a node knows of another, or of itself. ``beat``: its incarnation and how often it has gossiped since."""
+    """What a node knows about a peer or itself. ``beat`` is the peer's incarnation and its gossip round count."""
 
     metadata: dict[str, Any]
     beat: list[int]
@@ -189,7 +201,10 @@ class Peer:
 
 
 class Gossip:
-    """Who is there, as far as this node knows. Instants are of the monotonic clock: others' clocks do not matter."""
+    """This node's gossip protocol and its view of the membership.
+
+    All times come from the local monotonic clock, so other nodes' clocks do not matter.
+    """
 
     def __init__(self, name: str, times: Times, faults: frozenset[str]) -> None:
         self.name, self.times, self.faults = name, times, faults
@@ -206,6 +221,7 @@ class Gossip:
         self._count()
 
     def message(self) -> bytes:
+        """Return this node's view of all members as a JSON gossip message."""
         now = time.monotonic()
         with self.lock:
             self.peers[self.name].seen = now
@@ -216,7 +232,10 @@ class Gossip:
         return json.dumps({"sender": self.name, "members": members}).encode()
 
     def take(self, message: dict[str, Any], rtt: float | None = None) -> None:
-        """Learn from a message. A node was seen when its own count has gone up, whoever tells of it."""
+        """Merge a received gossip message into the membership view, and record the sender's round-trip time in ms.
+
+        A node counts as seen when its heartbeat has increased, whichever peer reports that.
+        """
         now = time.monotonic()
         with self.lock:
             for told in message["members"]:
@@ -226,9 +245,10 @@ class Gossip:
         self._count()
 
     def _take_one(self, told: dict[str, Any], now: float, *, direct: bool) -> None:
+        """Merge one member's entry (``told``) from a gossip message. ``direct`` is set if that member is the sender."""
         name, own = told["nodeId"], self.peers[self.name]
         if name == self.name:
-            if told["beat"][0] > own.beat[0]:  # of its former life, when its clock was ahead
+            if told["beat"][0] > own.beat[0]:  # an earlier incarnation whose clock was ahead
                 own.beat = [told["beat"][0] + 1, 0]
             return
         known = self.peers.get(name)
@@ -242,7 +262,7 @@ class Gossip:
             known.metadata, known.beat, known.seen, known.status = told["metadata"], told["beat"], now, ALIVE
 
     def sweep(self) -> None:
-        """Suspect who was not seen for long, and count as left who was not for longer."""
+        """Mark peers that have not been seen recently as suspect, or as left after a longer time."""
         now = time.monotonic()
         with self.lock:
             for name, peer in self.peers.items():
@@ -251,7 +271,7 @@ class Gossip:
         self._count()
 
     def alive(self) -> list[str]:
-        """In the order of names. With ``slow-join``, new nodes are there only after a while."""
+        """Return the sorted names of the live nodes. With ``slow-join``, new nodes appear only after a delay."""
         known_for = self.times.join if "slow-join" in self.faults else 0
         now = time.monotonic()
         with self.lock:
@@ -259,6 +279,7 @@ class Gossip:
             return sorted(name for name, peer in there if name == self.name or now - peer.since >= known_for)
 
     def _count(self) -> None:
+        """Update the gauges that count members by status."""
         alive = len(self.alive())
         with self.lock:
             self.statuses |= {peer.status for peer in self.peers.values()}
@@ -269,29 +290,33 @@ class Gossip:
         METRICS.set(HEALTHY, alive)
 
     def targets(self) -> list[str]:
-        """Three nodes that are there."""
+        """Start a gossip round: increment this node's heartbeat, and return the endpoints of up to three live peers."""
         there = self._there()
         with self.lock:
             self.peers[self.name].beat[1] += 1
-        fanout = 1 if "stale-last-seen" in self.faults else 3  # with one, old sightings go round as long as on real nodes
+        fanout = 1 if "stale-last-seen" in self.faults else 3  # spreads stale times as slowly as real nodes
         chosen = random.sample(there, min(fanout, len(there)))
         METRICS.observe(FANOUT, len(chosen), mesh_fanout_attempted=str(len(chosen)), mesh_fanout_computed=str(len(chosen)))
         return chosen
 
     def _there(self) -> list[str]:
+        """Return the endpoints of the other live nodes."""
         with self.lock:
             alive = [name for name, peer in self.peers.items() if name != self.name and peer.status == ALIVE]
             return [self.peers[name].metadata["endpoint"] for name in alive]
 
     def seek(self) -> None:
-        """Ask a node that is not there, or not known yet: it may be back. Who hears others does so now and then only."""
+        """Gossip with a random seed node that is not known to be alive, in case it is back.
+
+        A node that has live peers does this only occasionally.
+        """
         there = self._there()
         lost = [seed for seed in self.seeds if seed not in there]
         if lost and (not there or random.random() < SEEKING):
             self.tell(random.choice(lost))
 
     def tell(self, endpoint: str) -> None:
-        """One exchange: by UDP, which stands for HTTP/3, and where that brings no answer by TCP, as HTTP/2 would be."""
+        """Exchange gossip with one peer over UDP (imitating HTTP/3), falling back to TCP (imitating HTTP/2)."""
         began = time.monotonic()
         try:
             answer = self._by_udp(endpoint) or self._by_tcp(endpoint)
@@ -304,7 +329,8 @@ class Gossip:
         METRICS.add(MESSAGES, mesh_direction="outbound", mesh_outcome="success")
 
     def _by_udp(self, endpoint: str) -> dict[str, Any] | None:
-        if setting("CERT"):  # what goes by UDP here is not encrypted
+        """Exchange gossip over UDP, and return the peer's reply, or None if UDP is unusable or there is no reply."""
+        if setting("CERT"):  # UDP is not encrypted here
             return None
         host, port = endpoint.split(":")
         message = zlib.compress(self.message())
@@ -317,7 +343,7 @@ class Gossip:
         return None
 
     def _by_tcp(self, endpoint: str) -> dict[str, Any]:
-        """Connections stay open, as MeshKit's do."""
+        """Exchange gossip over HTTP on TCP, and return the peer's reply. Connections stay open, as in MeshKit."""
         if "no-downgrade" in self.faults:
             raise OSError("only HTTP/3 is accepted")
         if (link := self._links.pop(endpoint, None)) is None:
@@ -334,7 +360,7 @@ class Gossip:
         return answer
 
     def listen(self) -> None:
-        """Answer what comes by UDP."""
+        """Receive and answer gossip messages over UDP forever."""
         with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as link:
             link.bind((setting("HOST", "127.0.0.1"), int(setting("GOSSIP_PORT"))))
             while True:
@@ -346,7 +372,7 @@ class Gossip:
 
 
 class Leadership:
-    """The one lease of the control plane. Whoever holds it leads; the store says for how long, by a clock of its own."""
+    """Leader election through the control plane's single lease, which the lease store expires by its own clock."""
 
     def __init__(self, gossip: Gossip, times: Times, faults: frozenset[str]) -> None:
         self.gossip, self.name, self.times, self.faults = gossip, gossip.name, times, faults
@@ -358,24 +384,28 @@ class Leadership:
         self._lock = threading.RLock()
 
     def tokens(self) -> list[dict[str, Any]]:
-        """As ``/control/leaders`` shows them: none once the lease is over, also while the store is being asked."""
+        """Return the current lease as a list for ``/control/leaders``.
+
+        The list is empty once the lease has expired, even while a request to the store is pending.
+        """
         known = self.token
         return [known] if known is not None and not self._over() else []
 
     def _over(self) -> bool:
+        """Return whether this node considers the current lease expired."""
         mine = self.token is not None and self.token["leaderId"] == self.name
         if mine and "no-step-down" in self.faults:
             return False
         return self._left() <= 0
 
     def _left(self) -> float:
-        """Seconds of the lease: as the store said, or by this node's own clock."""
+        """Return the lease's remaining seconds according to the store, or to the local clock with ``local-clock``."""
         if "local-clock" in self.faults and self.token is not None:
             return datetime.fromisoformat(self.token["expiresAt"]).timestamp() - time.time()
         return self.until - time.monotonic()
 
     def look(self) -> None:
-        """What is due now: stand for election, renew, step down, or see how the others do."""
+        """Perform one election step: acquire, renew or release the lease, or fetch its current holder."""
         with self._lock:
             if self.token is not None and self._over():
                 self._tell(EXPIRED, "lease expired")
@@ -397,7 +427,7 @@ class Leadership:
                 self._ask("renew")
 
     def give_back(self, reason: str) -> None:
-        """What a leader does that ends in good order, so that the next one need not wait."""
+        """Release the lease if this node is the leader, so that the next leader need not wait for it to expire."""
         with self._lock:
             if self.token is not None and self.token["leaderId"] == self.name and "drain-ignored" not in self.faults:
                 self._ask("release")
@@ -405,7 +435,10 @@ class Leadership:
                 self.token = None
 
     def _ask(self, action: str) -> None:
-        """The store's answer becomes what this node knows. Where the store is away, that stays until its time is over."""
+        """Send a lease action to the store, and update this node's state from the response.
+
+        If the store is unreachable, the known lease stays valid until it expires.
+        """
         began, asked = time.monotonic(), {"scope": SCOPE, "leaderId": self.name, "lasting": self.times.lease}
         if "local-clock" in self.faults:
             asked["now"] = time.time()
@@ -420,6 +453,10 @@ class Leadership:
             self._learn(lease, action, began)
 
     def _learn(self, lease: dict[str, Any], action: str, began: float) -> None:
+        """Update this node's state from a lease that the store returned, and publish any leadership change.
+
+        ``began`` is the monotonic time at which the request started.
+        """
         known, left = self.token, lease.pop("left", 0.0)
         mine = lease.get("leaderId") == self.name
         if known is not None and known["leaderId"] == self.name and not mine:
@@ -439,7 +476,7 @@ class Leadership:
             self._tell(RENEWED, "lease renewed") if mine else self._tell(OBSERVED, "observed incumbent")
 
     def _tell(self, kind: int, reason: str) -> None:
-        """Publish and count what happened to the lease as it is known now."""
+        """Publish a leadership event to the listeners, and count and log it unless it is only an observation."""
         assert self.token is not None
         leader = self.token["leaderId"]
         if kind != OBSERVED:
@@ -450,6 +487,7 @@ class Leadership:
             listener.put(self.event(kind, reason))
 
     def event(self, kind: int, reason: str) -> dict[str, Any]:
+        """Build a leadership event for the event stream from the current lease."""
         known = self.token or {}
         correlation = str(uuid.UUID(int=0) if kind in {SNAPSHOT, OBSERVED} else uuid.uuid4())
         return {
@@ -459,13 +497,14 @@ class Leadership:
 
 
 class Answers(BaseHTTPRequestHandler):
-    """All that a node answers, on each of its three ports."""
+    """The HTTP handler for the node's gossip, control and metrics ports."""
 
     protocol_version = "HTTP/1.1"
     gossip: Gossip
     leadership: Leadership
 
-    def do_GET(self) -> None:  # the name that http.server asks for
+    def do_GET(self) -> None:  # name required by http.server
+        """Serve the metrics and the read-only endpoints of the control API."""
         path, _, query = self.path.removeprefix("/omnirelay").partition("?")
         leadership = self.leadership
         match path:
@@ -483,7 +522,8 @@ class Answers(BaseHTTPRequestHandler):
             case _:
                 self._say({"title": "Not Found", "status": 404}, status=404)
 
-    def do_POST(self) -> None:  # the name that http.server asks for
+    def do_POST(self) -> None:  # name required by http.server
+        """Handle gossip messages, and drain and resume requests."""
         body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
         leadership = self.leadership
         match self.path.removeprefix("/omnirelay"):
@@ -502,6 +542,7 @@ class Answers(BaseHTTPRequestHandler):
                 self._say({"title": "Not Found", "status": 404}, status=404)
 
     def _peers(self) -> dict[str, Any]:
+        """Return the body of ``/control/peers``: the known nodes, starting with this one."""
         now, wall, gossip = time.monotonic(), time.time(), self.gossip
         with gossip.lock:
             peers = [
@@ -513,12 +554,13 @@ class Answers(BaseHTTPRequestHandler):
         return {"schemaVersion": "v1", "generatedAt": stamp(wall), "localNodeId": gossip.name, "peers": peers}
 
     def _upgrade(self) -> dict[str, Any]:
+        """Return the body of ``/control/upgrade``, which shows whether the node is drained."""
         reason = self.leadership.drained
         why = {"reason": reason} if reason else {}
         return {"state": 0 if reason is None else 2, **why, "updatedAt": stamp(time.time()), "participants": []}
 
     def _stream(self) -> None:
-        """Events of the lease as they come, until the listener goes."""
+        """Stream leadership events as server-sent events until the client disconnects."""
         events: queue.SimpleQueue[dict[str, Any]] = queue.SimpleQueue()
         if self.leadership.tokens():
             events.put(self.leadership.event(SNAPSHOT, "snapshot"))
@@ -534,6 +576,7 @@ class Answers(BaseHTTPRequestHandler):
             self.leadership.listeners.remove(events)
 
     def _say(self, answer: object, kind: str = "application/json; charset=utf-8", *, status: int = 200) -> None:
+        """Send an HTTP response with the content type ``kind``, encoding the body as JSON unless it is bytes."""
         data = answer if isinstance(answer, bytes) else json.dumps(answer, separators=(",", ":")).encode()
         self.send_response(status)
         self.send_header("Content-Type", kind)
@@ -542,28 +585,34 @@ class Answers(BaseHTTPRequestHandler):
         self.wfile.write(data)
 
     def log_message(self, *args: object) -> None:
-        """Requests are not logged: there are many."""
+        """Suppress the request log, which would be too large."""
 
 
 class GossipServer(ThreadingHTTPServer):
-    """Speaks TLS where nodes have certificates. The handshake is the connection's own affair, and holds nobody else up."""
+    """The HTTP server for gossip, which uses TLS if nodes have certificates.
+
+    Each handshake runs in its connection's own thread, so that it blocks no other connection.
+    """
 
     def finish_request(self, request: Any, client_address: Any) -> None:
+        """Handle one connection, wrapping it in TLS if nodes have certificates."""
         context = by_tls(server=True)
         with contextlib.nullcontext(request) if context is None else context.wrap_socket(request, server_side=True) as link:
             super().finish_request(link, client_address)
 
     def handle_error(self, _request: Any, client_address: Any) -> None:
+        """Print one line about a rejected or broken connection, instead of a traceback."""
         print(f"the connection of {client_address} was refused or broke: {sys.exc_info()[1]}", flush=True)
 
 
 def repeat(work: Callable[[], object], every: float, ended: threading.Event, spread: float = 0.0) -> None:
+    """Call ``work`` at intervals of ``every`` seconds plus up to ``spread`` of jitter, until ``ended`` is set."""
     while not ended.wait(every + random.uniform(0, spread)):
         work()
 
 
 def main() -> None:
-    """Serve until told to end, then give the lease back."""
+    """Run the node until it receives SIGTERM, and then release the lease."""
     faults, times = frozenset(filter(None, setting("FAULTS").split(","))), Times()
     if unknown := faults - set(FAULTS):
         sys.exit(f"MESH_FAULTS has {', '.join(sorted(unknown))}; it knows {', '.join(FAULTS)}")

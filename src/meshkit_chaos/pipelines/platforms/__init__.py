@@ -1,1 +1,1 @@
-"""The CI platforms: one ``CiPlatform`` each, registered in ``table.py``."""
+"""The supported CI platforms. Each is a ``CiPlatform`` that is listed in ``registry.py``."""

@@ -1,4 +1,4 @@
-"""Azure Pipelines: pipelines and templates."""
+"""The Azure Pipelines platform: parse its pipelines and templates, and format its log commands."""
 
 from __future__ import annotations
 
@@ -7,18 +7,18 @@ from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Any, Final
 
+from meshkit_chaos.config.yaml_nodes import YamlNode
 from meshkit_chaos.errors import Problem, UsageError
 from meshkit_chaos.pipelines.approvals import azure_approver
 from meshkit_chaos.pipelines.definition import Definition, Job, PipelineStep, below, items_of, names_in, text_of
 from meshkit_chaos.pipelines.platforms.platform import CiPlatform, Level
 from meshkit_chaos.pipelines.settings import Cluster
-from meshkit_chaos.scenario.yaml_positions import Node
 
 
 class Azure(CiPlatform):
     """Azure Pipelines."""
 
-    def parse(self, root: Node, *, path: str, lines: tuple[str, ...]) -> Definition | None:
+    def parse(self, root: YamlNode, *, path: str, lines: tuple[str, ...]) -> Definition | None:
         if all(root.child(key) is None for key in ("stages", "jobs", "steps", "extends")):
             return None
         return Definition(path=path, platform=self.name, reusable=True, jobs=tuple(_azure_jobs(root)), root=root, lines=lines)
@@ -65,6 +65,7 @@ class Azure(CiPlatform):
 
 
 def _pipelines(*names: str) -> dict[str, str]:
+    """Map the template of each named pipeline to the path of the file that it generates."""
     return {f"{name}.yml.j2": f"azure-pipelines/chaos-{name}.yml" for name in names}
 
 
@@ -89,13 +90,14 @@ AZURE: Final = Azure(
 )
 
 
-def _script(step: Node) -> Node | None:
+def _script(step: YamlNode) -> YamlNode | None:
+    """Return the YAML node of an Azure step's inline script, or None if it has none."""
     scripts = (step.child(key) for key in ("bash", "script", "pwsh", "powershell"))
     return next((script for script in scripts if script is not None), None) or below(step, "inputs", "script")
 
 
-def _azure_jobs(root: Node) -> Iterator[Job]:
-    """Every job of every stage; the steps of a template or of a pipeline without jobs are one job."""
+def _azure_jobs(root: YamlNode) -> Iterator[Job]:
+    """Yield the jobs of all stages. The top-level steps of a template or pipeline count as one job."""
     for stage in _unwrapped(root.child("stages")):
         yield from _azure_jobs(stage)
     for node in _unwrapped(root.child("jobs")):
@@ -113,8 +115,8 @@ def _azure_jobs(root: Node) -> Iterator[Job]:
         yield Job(id="", node=root, place=(root.line, root.column), steps=tuple(_azure_steps(root)))
 
 
-def _azure_needs(job: Node) -> tuple[str, ...]:
-    """Those below ``${{ if … }}:``, too: they count for whom the condition holds."""
+def _azure_needs(job: YamlNode) -> tuple[str, ...]:
+    """Return the names in a job's ``dependsOn``, including those under a ``${{ if … }}:`` condition."""
     keys = job.children if isinstance(job.children, dict) else {}
     places = [job, *(job.child(key) for key in keys if key.startswith("${{"))]
     return tuple(name for place in places for name in names_in(below(place, "dependsOn")))
@@ -123,7 +125,8 @@ def _azure_needs(job: Node) -> tuple[str, ...]:
 _LIFE_CYCLE: Final = ("preDeploy", "deploy", "routeTraffic", "postRouteTraffic")
 
 
-def _azure_steps(job: Node) -> Iterator[PipelineStep]:
+def _azure_steps(job: YamlNode) -> Iterator[PipelineStep]:
+    """Yield the steps of an Azure job, including those in the hooks of a ``runOnce`` deployment."""
     places = [job.child("steps")]
     strategy: Any = below(job, "strategy", "runOnce")
     places += [below(strategy, phase, "steps") for phase in _LIFE_CYCLE]
@@ -133,9 +136,10 @@ def _azure_steps(job: Node) -> Iterator[PipelineStep]:
             yield PipelineStep(node=node, script=_script(node), shell="bash" if node.child("bash") is not None else "")
 
 
-def _unwrapped(node: Node | None) -> Iterator[Node]:
-    """The items of a list, also those below ``${{ if … }}:`` and ``${{ each … }}:``. An item with keys of its own beside such
-    an expression is an item.
+def _unwrapped(node: YamlNode | None) -> Iterator[YamlNode]:
+    """Yield the items of a YAML list, including those nested under ``${{ if … }}:`` and ``${{ each … }}:``.
+
+    An item that has ordinary keys next to such an expression is yielded as it is.
     """
     for item in items_of(node):
         keys = tuple(item.children) if isinstance(item.children, dict) else ()

@@ -1,4 +1,4 @@
-"""GitHub Actions: workflows and composite actions."""
+"""The GitHub Actions platform: parse its workflows and composite actions, and format its log commands."""
 
 from __future__ import annotations
 
@@ -8,6 +8,7 @@ from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Final
 
+from meshkit_chaos.config.yaml_nodes import YamlNode
 from meshkit_chaos.errors import Problem, UsageError
 from meshkit_chaos.logs import logger
 from meshkit_chaos.pipelines.approvals import approver
@@ -16,7 +17,6 @@ from meshkit_chaos.pipelines.job_roles import called, for_enterprise
 from meshkit_chaos.pipelines.platforms.github_checks import github_problems, release_condition
 from meshkit_chaos.pipelines.platforms.platform import CiPlatform, Level
 from meshkit_chaos.pipelines.settings import Cluster
-from meshkit_chaos.scenario.yaml_positions import Node
 
 UPLOAD_PAGES: Final = "actions/upload-pages-artifact@"
 
@@ -24,7 +24,7 @@ UPLOAD_PAGES: Final = "actions/upload-pages-artifact@"
 class GitHub(CiPlatform):
     """GitHub Actions, on github.com or an Enterprise Server."""
 
-    def parse(self, root: Node, *, path: str, lines: tuple[str, ...]) -> Definition | None:
+    def parse(self, root: YamlNode, *, path: str, lines: tuple[str, ...]) -> Definition | None:
         if (node := root.child("jobs")) is not None and isinstance(node.data, dict):
             jobs = tuple(_github_jobs(root))
         elif below(root, "runs", "steps") is not None:
@@ -90,6 +90,7 @@ class GitHub(CiPlatform):
 
 
 def _workflows(*names: str) -> dict[str, str]:
+    """Map the template of each named workflow to the path of the file that it generates."""
     return {f"{name}.yml.j2": f".github/workflows/chaos-{name}.yml" for name in names}
 
 
@@ -116,7 +117,8 @@ GITHUB: Final = GitHub(
 )
 
 
-def _github_jobs(root: Node) -> Iterator[Job]:
+def _github_jobs(root: YamlNode) -> Iterator[Job]:
+    """Yield the jobs of a GitHub workflow."""
     jobs = root.child("jobs")
     assert jobs is not None
     assert isinstance(jobs.children, dict)
@@ -133,13 +135,14 @@ def _github_jobs(root: Node) -> Iterator[Job]:
         )
 
 
-def _github_step(node: Node, shell: str) -> PipelineStep:
+def _github_step(node: YamlNode, shell: str) -> PipelineStep:
     return PipelineStep(
         node=node, script=node.child("run") or below(node, "with", "script"), shell=text_of(node.child("shell")) or shell
     )
 
 
-def _action(root: Node) -> Job:
+def _action(root: YamlNode) -> Job:
+    """Return the steps of a composite action as a single job."""
     steps = below(root, "runs", "steps")
     return Job(
         id="runs", node=root, place=(root.line, root.column), steps=tuple(_github_step(step, "") for step in items_of(steps))
@@ -153,7 +156,7 @@ _HOSTED: Final = ("github.com", ".github.com", ".ghe.com")
 
 
 def _server(folder: Path) -> str:
-    """The host of the repository's origin where that is not GitHub's own; empty where it is, or nobody can tell."""
+    """Return the host of the repository's ``origin`` remote, or "" if it is hosted by GitHub or unknown."""
     config = folder / ".git/config"
     found = _ORIGIN.search(config.read_text(encoding="utf-8", errors="replace")) if config.is_file() else None
     host = found["host"].lower() if found else ""

@@ -6,6 +6,7 @@ import re
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Final
 
+from meshkit_chaos.config.yaml_nodes import YamlNode
 from meshkit_chaos.errors import Problem
 from meshkit_chaos.pipelines.definition import Definition, Job, below, text_of
 from meshkit_chaos.pipelines.job_roles import (
@@ -21,13 +22,13 @@ from meshkit_chaos.pipelines.job_roles import (
     problem_at,
 )
 from meshkit_chaos.pipelines.pins import FORMER, PINS
-from meshkit_chaos.scenario.yaml_positions import Node
 
 _OWN_STATUS: Final = re.compile(r"\b(?:always|cancelled|failure)\(\)")
-"""A condition with one of these is asked whatever came before; one without them is asked after success only."""
+"""A condition with one of these functions is always evaluated. Others are evaluated only after success."""
 
 
 def github_problems(definition: Definition) -> Iterator[Problem]:
+    """Run all pipeline checks that are specific to GitHub Actions."""
     yield from _skipped_releases(definition)
     yield from _silent_gates(definition)
     yield from _unpinned(definition)
@@ -36,7 +37,7 @@ def github_problems(definition: Definition) -> Iterator[Problem]:
 
 
 def release_condition(job: Job, gates: Mapping[str, Job]) -> str:
-    """The line that lets a job run when all that it needs went well, and the gates among it opened."""
+    """Return the ``if:`` line that runs a job only if all jobs that it needs succeeded and their gates opened."""
     asked = ["!cancelled()"]
     for name in job.needs:
         asked.append(f"needs.{name}.result == 'success'")
@@ -49,9 +50,10 @@ def release_condition(job: Job, gates: Mapping[str, Job]) -> str:
 
 
 def _skipped_releases(definition: Definition) -> Iterator[Problem]:
-    """GitHub's rule: without a status function of its own, a job is skipped when any job before it, near or far, was.
+    """Find jobs after a gate that GitHub can skip even though the gate opened.
 
-    So behind a gate that runs whatever happened before it, the gate's word would not count.
+    GitHub skips a job without a status function if any direct or indirect dependency was skipped. The decision of a gate that
+    always runs would then have no effect.
     """
     gates = {job.id: job for job in definition.jobs if is_gate(job)}
     for job in definition.jobs:
@@ -66,11 +68,12 @@ def _skipped_releases(definition: Definition) -> Iterator[Problem]:
 
 
 def _can_open_behind_a_skip(gate: Job) -> bool:
+    """Return whether a gate job can succeed although a job before it, or inside its workflow, was skipped."""
     return bool(called(gate)) or (bool(gate.needs) and gate.condition is not None and always_runs(gate.condition))
 
 
 def _before(definition: Definition, job: Job) -> tuple[str, ...]:
-    """All jobs before a job, the nearest first."""
+    """Return the ids of all jobs that a job depends on directly or indirectly, the nearest first."""
     needs = {one.id: one.needs for one in definition.jobs}
     found: dict[str, None] = {}
     left = list(job.needs)
@@ -83,7 +86,7 @@ def _before(definition: Definition, job: Job) -> tuple[str, ...]:
 
 
 def _silent_gates(definition: Definition) -> Iterator[Problem]:
-    """A gate that is called, and does not hand out that it opened."""
+    """Find a reusable gate workflow that lacks the output ``open``, which a release job needs to check."""
     entry = below(definition.root, "on", "workflow_call")
     gate = next((job for job in definition.jobs if is_gate(job)), None)
     if entry is None or gate is None or below(entry, "outputs", "open") is not None:
@@ -98,6 +101,7 @@ def _silent_gates(definition: Definition) -> Iterator[Problem]:
 
 
 def _dropped(definition: Definition) -> Iterator[Problem]:
+    """Find run and notification jobs that their concurrency group can cancel while they are waiting."""
     for job in definition.jobs:
         group = job.node.child("concurrency")
         if group is None or not does(job, "run", "notify send", "notify watch"):
@@ -113,11 +117,12 @@ _CHANGED: Final = {
     "subdirectory; `pipelines init --force` writes "
     "steps that handle both layouts"
 }
-"""What else a newer version does, by the old commit."""
+"""Behaviour changes to mention when recommending an upgrade, by the action's old commit."""
 
 
 def _unpinned(definition: Definition) -> Iterator[Problem]:
-    nodes: Iterable[Node | None] = [
+    """Find actions that are not pinned to a commit, or are pinned to one with a deprecated Node.js version."""
+    nodes: Iterable[YamlNode | None] = [
         *(below(job.node, "uses") for job in definition.jobs),
         *(step.child("uses") for step in definition.steps()),
     ]

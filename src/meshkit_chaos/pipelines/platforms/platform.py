@@ -1,4 +1,4 @@
-"""The interface of a CI platform. Everything that differs between platforms is here, and nothing has a default."""
+"""The interface of a CI platform. It covers every difference between platforms, and has no defaults."""
 
 from __future__ import annotations
 
@@ -9,10 +9,10 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Literal
 
+from meshkit_chaos.config.yaml_nodes import YamlNode
 from meshkit_chaos.errors import Problem
 from meshkit_chaos.pipelines.definition import Definition, Job, PipelineStep
 from meshkit_chaos.pipelines.settings import Cluster
-from meshkit_chaos.scenario.yaml_positions import Node
 
 Level = Literal["error", "warning"]
 
@@ -35,7 +35,7 @@ class CiPlatform(ABC):
     tolerance_key: str
     """The key that lets a job or step fail without failing the pipeline."""
     untrusted_value: re.Pattern[str]
-    """Matches the expressions that paste another person's text into a script."""
+    """The pattern of the CI expressions that interpolate untrusted text into a script."""
     job_token: str | None
     """The variable in which every job gets a token for opening tickets, if there is one."""
     secrets_place: str
@@ -48,7 +48,7 @@ class CiPlatform(ABC):
     """Where the dashboard is published instead of a website; None if ``--pages`` is supported."""
 
     @abstractmethod
-    def parse(self, root: Node, *, path: str, lines: tuple[str, ...]) -> Definition | None:
+    def parse(self, root: YamlNode, *, path: str, lines: tuple[str, ...]) -> Definition | None:
         """Return the jobs and steps of a pipeline file, or None if the file is not for this platform."""
 
     @abstractmethod
@@ -81,7 +81,10 @@ class CiPlatform(ABC):
 
     @abstractmethod
     def approver(self, approvals: bytes, *, environment: str, authors: tuple[str, ...]) -> str:
-        """Return who approved a pipeline run, given the platform's list of approvals. Raises ChaosError if no one else did."""
+        """Return who approved a pipeline run, given the platform's list of approvals.
+
+        Raises ChaosError unless someone other than the ``authors`` approved it.
+        """
 
     @abstractmethod
     def secret_name_problem(self, name: str) -> str | None:

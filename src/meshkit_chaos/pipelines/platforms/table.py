@@ -1,4 +1,4 @@
-"""The table of CI platforms. A pipeline file belongs to the first platform that recognises it."""
+"""The registry of CI platforms. A pipeline file belongs to the first platform that recognises it."""
 
 from __future__ import annotations
 

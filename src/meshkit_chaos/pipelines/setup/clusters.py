@@ -1,4 +1,4 @@
-"""``pipelines init --matrix``: the settings that follow from the clusters, and what people must set up for them."""
+"""Derive the pipeline settings for ``pipelines init --matrix`` from the clusters file."""
 
 from __future__ import annotations
 
@@ -13,8 +13,11 @@ from meshkit_chaos.pipelines.setup.secrets import secrets_of_runs
 
 
 def settings_of_matrix(folder: Path, name: str, platform: str) -> dict[str, object]:
-    """Each cluster gets the secrets that its environment reads, too. Raises UsageError and DocumentError."""
-    if not name.isprintable():  # it is repeated in a comment of each definition
+    """Load the clusters file ``name`` in ``folder``, and return the pipeline settings that follow from it.
+
+    Each cluster also gets the secrets that its environment reads. Raises UsageError and DocumentError.
+    """
+    if not name.isprintable():  # it appears in a comment in each generated file
         raise UsageError(f"--matrix {name!r} contains a control character", hint="rename the file")
     path = folder / name
     data = read_document(path)

@@ -1,7 +1,6 @@
-"""What would keep the nights from running, said when their pipelines are written.
+"""Notes that ``pipelines init`` prints about anything that would keep the generated pipelines from running.
 
-Takes the settings and the repository's folder; gives a sentence for each thing that is missing. Documents that are not there
-or wrong are told as that and nothing more: `lint` knows them better.
+Missing or invalid YAML files are only mentioned, because `lint` reports the details.
 """
 
 from __future__ import annotations
@@ -11,16 +10,16 @@ from pathlib import Path
 
 from msgspec import structs
 
-from meshkit_chaos.gate.load import load_policy
-from meshkit_chaos.judge.phrases import listed
+from meshkit_chaos.gate.policy_loader import load_policy
 from meshkit_chaos.pipelines.platforms.table import PLATFORMS
 from meshkit_chaos.pipelines.settings import PipelineSettings
 from meshkit_chaos.pipelines.setup.requirements import needs
 from meshkit_chaos.scenario.load import load_environment
+from meshkit_chaos.text_formatting import format_list
 
 
 def notes(platform: str, settings: PipelineSettings, folder: Path) -> Iterator[str]:
-    """Every sentence, the most general first."""
+    """Yield a sentence for each thing that the user must still set up for the pipelines, the most general first."""
     if not settings.install:
         yield "no command to install meshkit-chaos was given, so every job will fail; use --install, or edit chaos-setup"
     yield from PLATFORMS[platform].repository_notes(folder)
@@ -28,7 +27,8 @@ def notes(platform: str, settings: PipelineSettings, folder: Path) -> Iterator[s
         yield f"{name} does not exist yet; jobs that need it will fail until you add it"
     for name in settings.environments:
         path = folder / name
-        found = load_environment(path.read_bytes(), path=str(path)).value if path.is_file() else None  # it may be an id
+        # May be an environment id.
+        found = load_environment(path.read_bytes(), path=str(path)).value if path.is_file() else None
         if found is not None:
             yield from needs(found, name, _on_its_runners(settings, name), folder)
         elif path.is_file():
@@ -50,25 +50,33 @@ def notes(platform: str, settings: PipelineSettings, folder: Path) -> Iterator[s
 
 
 def _on_its_runners(settings: PipelineSettings, environment: str) -> PipelineSettings:
-    """What a hosted machine lacks does not matter where every cluster of an environment has a runner of its own."""
+    """Return the settings with ``runs_on`` set, if every cluster of the environment has its own runner.
+
+    What hosted runners lack is irrelevant in that case.
+    """
     runners = [one.runs_on for one in settings.clusters if one.environment == environment]
     return structs.replace(settings, runs_on=runners[0]) if runners and all(runners) else settings
 
 
 def _of_clusters(platform: str, settings: PipelineSettings, policy: Path) -> Iterator[str]:
+    """Yield notes on each cluster's secrets, and on clusters whose results the gate policy does not require."""
     for cluster in settings.clusters:
         yield from PLATFORMS[platform].cluster_secret_notes(cluster)
     loaded = load_policy(policy.read_bytes(), path=str(policy)).value if policy.is_file() else None
     required = {name for one in loaded.requirements for name in one.clusters} if loaded else set[str]()
     if others := [one.id for one in settings.clusters if one.id not in required]:
-        yield f"the gate opens without a result from {listed(others)}: add them to a requirement's `clusters:`"
+        yield f"the gate opens without a result from {format_list(others)}: add them to a requirement's `clusters:`"
 
 
 def _not_there(settings: PipelineSettings, folder: Path) -> list[str]:
+    """Return the YAML files that the pipelines read but that do not exist in ``folder``."""
     return [name for name in settings.documents if not (folder / name).exists()]
 
 
 def _has_schedule(policy: Path) -> bool:
-    """Whether the policy says when a nightly is expected; a policy that is not there yet, or wrong, is told elsewhere."""
+    """Return whether the policy has a nightly schedule.
+
+    A missing or invalid policy counts as having one, because it is reported elsewhere.
+    """
     loaded = load_policy(policy.read_bytes(), path=str(policy)).value if policy.is_file() else None
     return loaded is None or loaded.nightly is not None

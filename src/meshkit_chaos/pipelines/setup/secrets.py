@@ -1,4 +1,4 @@
-"""Which variables hold secrets that pipelines must hand on: those that channels read, and those that environments read."""
+"""Find the secret variables that pipelines must pass to notification channels and to environments."""
 
 from __future__ import annotations
 
@@ -16,8 +16,11 @@ from meshkit_chaos.scenario.metric_sources import SecretRef
 
 
 def secrets_of_routes(path: Path, platform: str) -> dict[str, object]:
-    """The variables that a routes file's channels read. On GitHub its own token is none of them: every job has one."""
-    from meshkit_chaos.deliver.load import load_routing  # noqa: PLC0415  # only here
+    """Return the pipeline settings ``secrets`` and ``tickets`` for the channels of a routes file.
+
+    GitHub's own token is not listed among the secrets, because every job has it.
+    """
+    from meshkit_chaos.notify.routes_loader import load_routing  # noqa: PLC0415  # start-up time
 
     data = read_document(path)
     loaded = load_routing(data, path=str(path))
@@ -30,7 +33,7 @@ def secrets_of_routes(path: Path, platform: str) -> dict[str, object]:
 
 
 def secrets_of_runs(paths: tuple[Path, ...], platform: str) -> tuple[str, ...]:
-    """The variables that environments read, each once. One that is no file, or wrong, names none."""
+    """Return the secret variables that these environment files read, skipping missing and invalid files."""
     found: dict[str, None] = {}
     for path in paths:
         described = load_environment(path.read_bytes(), path=str(path)).value if path.is_file() else None
@@ -42,18 +45,19 @@ def secrets_of_runs(paths: tuple[Path, ...], platform: str) -> tuple[str, ...]:
 
 
 def files_of(described: EnvironmentDescription) -> tuple[str, ...]:
-    """The files that an environment reads secrets from."""
+    """Return the files that an environment reads secrets from."""
     return tuple(dict.fromkeys(one.file for one in _references(described) if one.file))
 
 
 def _possible(names: tuple[str, ...], path: Path, platform: str) -> None:
+    """Raise UsageError if the CI platform does not allow one of these secret names from the file ``path``."""
     for name in names:
         if hint := PLATFORMS[platform].secret_name_problem(name):
             raise UsageError(f"{path}: {name} cannot be a secret on {PLATFORMS[platform].title}", hint=hint)
 
 
 def _references(value: object) -> Iterator[SecretRef | SecretSource]:
-    """Every one below a value."""
+    """Yield all secret references that are nested in a value."""
     match value:
         case SecretRef() | SecretSource():
             yield value

@@ -11,8 +11,8 @@ from typing import Final
 from meshkit_chaos.faults import ConditionName, LeverName, LinkPolicy
 from meshkit_chaos.scenario.environment import EnvironmentDescription
 from meshkit_chaos.scenario.model import FaultStep, Scenario
-from meshkit_chaos.scenario.refusal import PlanRefusal
-from meshkit_chaos.scenario.templates import EVERY_MEMBER
+from meshkit_chaos.scenario.plan_rejection import PlanRejection
+from meshkit_chaos.scenario.templates import MEMBER_TEMPLATES
 from meshkit_chaos.slo import Duration
 
 LIFECYCLE_LEVERS: Final[tuple[LeverName, ...]] = ("kill", "stop", "start", "pause", "resume")
@@ -44,50 +44,50 @@ class EnvironmentKind:
     teardown_within = Duration(10 * 10**9)
     """The teardown time after which a runner counts as hung."""
 
-    def deploys(self, description: EnvironmentDescription) -> bool:
+    def deploys_system(self, description: EnvironmentDescription) -> bool:
         """Return whether this tool deploys and tears down the system under test."""
         return True
 
-    def deploy_time(self, description: EnvironmentDescription) -> Duration:
+    def extra_deploy_time(self, description: EnvironmentDescription) -> Duration:
         """Return how much time deployment and teardown may need beyond starting and stopping the members."""
         return Duration(0)
 
-    def levers(self, description: EnvironmentDescription) -> tuple[LeverName, ...]:
+    def supported_levers(self, description: EnvironmentDescription) -> tuple[LeverName, ...]:
         """Return the actions that this environment can run on its members."""
         return ()
 
-    def conditions(self, description: EnvironmentDescription) -> tuple[ConditionName, ...]:
+    def supported_conditions(self, description: EnvironmentDescription) -> tuple[ConditionName, ...]:
         """Return the conditions, such as CPU or memory limits, that this environment can apply to its members."""
         return ()
 
-    def tells_identity(self, description: EnvironmentDescription) -> bool:
+    def can_detect_restart(self, description: EnvironmentDescription) -> bool:
         """Return whether the environment can detect that a member's process was replaced."""
         return False
 
-    def drains(self, description: EnvironmentDescription) -> bool:
+    def supports_drain(self, description: EnvironmentDescription) -> bool:
         """Return whether faults may use the ``drain`` parameter in this environment."""
         return description.drain is not None
 
     def member_templates(self, description: EnvironmentDescription) -> tuple[str, ...]:
         """Return the names of the templates, such as ``member.host``, that have a value for every member."""
-        return EVERY_MEMBER
+        return MEMBER_TEMPLATES
 
-    def cure(self, description: EnvironmentDescription, levers: Collection[str]) -> str:
+    def missing_levers_hint(self, description: EnvironmentDescription, levers: Collection[str]) -> str:
         """Return the hint for a fault that needs ``levers``, which this environment does not support."""
         return "choose another fault"
 
-    def cannot_shape(self, description: EnvironmentDescription, policy: LinkPolicy) -> str:
+    def unsupported_policy_reason(self, description: EnvironmentDescription, policy: LinkPolicy) -> str:
         """Return why a link policy cannot be applied in this environment, or an empty string if it can."""
         return ""
 
-    def cannot_target(self, description: EnvironmentDescription, step: FaultStep) -> str:
+    def unsupported_target_reason(self, description: EnvironmentDescription, step: FaultStep) -> str:
         """Return why a step's fault cannot be injected into its target, or an empty string if it can."""
         return ""
 
-    def refusals(self, scenario: Scenario, description: EnvironmentDescription) -> Iterable[PlanRefusal]:
+    def find_rejections(self, scenario: Scenario, description: EnvironmentDescription) -> Iterable[PlanRejection]:
         """Return the kind-specific reasons why a scenario cannot run in this environment."""
         return ()
 
-    def acts_late_by(self, description: EnvironmentDescription) -> Duration:
+    def max_effect_delay(self, description: EnvironmentDescription) -> Duration:
         """Return how long after an action timed out its effect may still occur. Local signals have no delay."""
         return description.lever_lag if self.remote else Duration(0)

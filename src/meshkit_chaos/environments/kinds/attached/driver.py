@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Final
 
 from meshkit_chaos.environments.kinds.attached.environment import AttachedEnvironment, missing_programs, register
-from meshkit_chaos.environments.kinds.attached.resolving import resolve_attached
+from meshkit_chaos.environments.kinds.attached.member_specs import resolve_attached
 from meshkit_chaos.environments.kinds.driver import Driver, EnvironmentRequest, StandingEnvironment
 from meshkit_chaos.environments.state import EnvironmentState
 from meshkit_chaos.scenario.environment import EnvironmentDescription
@@ -23,31 +23,31 @@ class AttachedDriver(Driver):
             request.description,
             environment_id=request.id,
             marker=request.marker,
-            given=request.given,
+            overrides=request.variables,
             may_run=request.may_run,
         )
 
     def open(self, state: EnvironmentState, folder: Path) -> StandingEnvironment:
         return AttachedEnvironment(state, folder)
 
-    def missing_programs(self, state: EnvironmentState) -> tuple[str, ...]:
+    def find_missing_programs(self, state: EnvironmentState) -> tuple[str, ...]:
         return missing_programs(state)
 
-    def runner_needs(self, description: EnvironmentDescription) -> Iterator[str]:
-        at = description.members[0].host
-        yield f"a hosted runner must be able to reach the system at {at}; otherwise, choose your own runner with --runs-on"
+    def describe_ci_requirements(self, description: EnvironmentDescription) -> Iterator[str]:
+        host = description.members[0].host
+        yield f"a hosted runner must be able to reach the system at {host}; otherwise, choose your own runner with --runs-on"
 
     def pages(self, description: EnvironmentDescription) -> dict[str, str]:
-        return {spec.name: spec.metrics for spec in resolve_attached(description, given={}) if spec.metrics}
+        return {spec.name: spec.metrics for spec in resolve_attached(description, overrides={}) if spec.metrics}
 
-    def needs_own_client(self, description: EnvironmentDescription) -> bool:
+    def needs_environment_client(self, description: EnvironmentDescription) -> bool:
         return False
 
-    def runs_here(self, description: EnvironmentDescription) -> bool:
-        return all(_is_here(member.host) for member in description.members)
+    def has_local_members(self, description: EnvironmentDescription) -> bool:
+        return all(_is_loopback(member.host) for member in description.members)
 
 
-def _is_here(host: str) -> bool:
+def _is_loopback(host: str) -> bool:
     try:
         return host == "localhost" or ipaddress.ip_address(host).is_loopback
     except ValueError:

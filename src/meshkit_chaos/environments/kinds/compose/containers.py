@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from datetime import datetime
 from typing import Any, Final
 
-from meshkit_chaos.environments.kinds.compose.engine import DockerEngine
+from meshkit_chaos.environments.kinds.compose.engine_client import DockerEngine
 from meshkit_chaos.errors import EnvironmentProblem
 
 PROJECT_LABEL: Final = "com.docker.compose.project"
@@ -20,7 +20,7 @@ _NUMBER_LABEL: Final = "com.docker.compose.container-number"
 _ONE_OFF_LABEL: Final = "com.docker.compose.oneoff"
 
 
-def member_name(service: str) -> str:
+def to_member_name(service: str) -> str:
     """Convert a service name to a member name, which cannot contain capitals, dots or underscores."""
     return re.sub(r"[^a-z0-9-]", "-", service.lower())
 
@@ -32,7 +32,7 @@ class Container:
     facts: Mapping[str, Any]
 
     @classmethod
-    def of_listing(cls, entry: Mapping[str, Any]) -> Container:
+    def from_listing(cls, entry: Mapping[str, Any]) -> Container:
         """Build a partial container from a ``docker ps`` entry, which has only its state and network details."""
         ports: dict[str, list[dict[str, str]]] = {}
         for port in entry["Ports"] or ():
@@ -77,7 +77,7 @@ class Container:
         return f"{self.id[:12]}@{self.facts['State']['StartedAt']}"
 
     @property
-    def started(self) -> datetime:
+    def started_at(self) -> datetime:
         return datetime.fromisoformat(self.facts["State"]["StartedAt"])
 
     @property
@@ -128,8 +128,8 @@ class Container:
         config = self.facts["Config"]
         variables = sorted(entry for entry in config["Env"] or () if entry.partition("=")[0] not in without)
         mounts = sorted(mount["Destination"] for mount in self.facts["Mounts"] or ())
-        told = json.dumps([self.facts["Path"], self.facts["Args"], config.get("User"), mounts, variables])
-        return hashlib.sha256(told.encode()).hexdigest()
+        serialised = json.dumps([self.facts["Path"], self.facts["Args"], config.get("User"), mounts, variables])
+        return hashlib.sha256(serialised.encode()).hexdigest()
 
 
 class ProjectContainers:
@@ -149,25 +149,25 @@ class ProjectContainers:
         This includes stopped containers and non-members, but not the containers of ``compose run``. The Engine responds
         immediately, whereas ``inspect`` waits for a container that is slow to start its health check.
         """
-        entries = await self.engine.labelled("containers", f"{PROJECT_LABEL}={self.project}")
+        entries = await self.engine.list_by_label("containers", f"{PROJECT_LABEL}={self.project}")
         entries = sorted(
             (one for one in entries if one["Labels"].get(_ONE_OFF_LABEL) == "False"), key=lambda one: one["Created"]
         )
-        services = {member_name(one["Labels"][_SERVICE_LABEL]) for one in entries}
-        return {self._name(one["Labels"], services): Container.of_listing(one) for one in entries}
+        services = {to_member_name(one["Labels"][_SERVICE_LABEL]) for one in entries}
+        return {self._name_from_labels(one["Labels"], services): Container.from_listing(one) for one in entries}
 
     async def all(self) -> dict[str, Container]:
         """Return all the project's containers by name, with the full details of ``docker inspect``."""
         self._ids = ids = {name: one.id for name, one in sorted((await self.listed()).items())}
-        found = await asyncio.gather(*map(self.by_id, ids.values()))
+        found = await asyncio.gather(*map(self.find_by_id, ids.values()))
         return {name: container for name, container in zip(ids, found, strict=True) if container is not None}
 
     async def find(self, name: str) -> Container | None:
         """Return the project's container with this member or service name, or None if there is none."""
-        known = await self.by_id(self._ids[name]) if name in self._ids else None
+        known = await self.find_by_id(self._ids[name]) if name in self._ids else None
         return known or (await self.all()).get(name)
 
-    async def needed(self, name: str) -> Container:
+    async def require(self, name: str) -> Container:
         """Return the container with this name, or raise EnvironmentProblem if there is none.
 
         A missing container is not recreated, because it would not be the same member without its data.
@@ -180,13 +180,13 @@ class ProjectContainers:
             )
         return container
 
-    async def by_id(self, container: str) -> Container | None:
+    async def find_by_id(self, container: str) -> Container | None:
         facts = await self.engine.get(f"/containers/{container}/json")
         return Container(facts) if facts is not None else None
 
-    def _name(self, labels: Mapping[str, str], services: Collection[str]) -> str:
+    def _name_from_labels(self, labels: Mapping[str, str], services: Collection[str]) -> str:
         """Return a container's name: ``SERVICE``, or ``SERVICE-N`` for a replica."""
-        service, number = member_name(labels[_SERVICE_LABEL]), labels.get(_NUMBER_LABEL, "1")
-        numbered = f"{service}-{member_name(number)}"
+        service, number = to_member_name(labels[_SERVICE_LABEL]), labels.get(_NUMBER_LABEL, "1")
+        numbered = f"{service}-{to_member_name(number)}"
         is_replica = number != "1" or (numbered in self.members and numbered not in services)
         return numbered if is_replica else service

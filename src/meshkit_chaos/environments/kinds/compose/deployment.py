@@ -7,30 +7,30 @@ import shutil
 from pathlib import Path
 from typing import Final
 
+from meshkit_chaos.environments.kinds.compose.compose_commands import ComposeProject
+from meshkit_chaos.environments.kinds.compose.container_addresses import EngineLocation
 from meshkit_chaos.environments.kinds.compose.containers import ProjectContainers
-from meshkit_chaos.environments.kinds.compose.engine import GONE
-from meshkit_chaos.environments.kinds.compose.notes import UndoNotes
-from meshkit_chaos.environments.kinds.compose.project import ComposeProject
-from meshkit_chaos.environments.kinds.compose.project_model import ServiceChanges, external_names
-from meshkit_chaos.environments.kinds.compose.resolving import binaries_in
-from meshkit_chaos.environments.kinds.compose.routes import EngineLocation
+from meshkit_chaos.environments.kinds.compose.engine_client import GONE
+from meshkit_chaos.environments.kinds.compose.environment_state import binaries_directory
+from meshkit_chaos.environments.kinds.compose.project_isolation import ServiceOverrides, external_names
 from meshkit_chaos.environments.kinds.compose.teardown import remove_project
+from meshkit_chaos.environments.kinds.compose.undo_records import UndoRecords
 from meshkit_chaos.environments.secrets import Secrets
 from meshkit_chaos.environments.state import EnvironmentState, MemberSpec, ports_of
 from meshkit_chaos.environments.templates import render
-from meshkit_chaos.journal.binaries import BinaryFacts
-from meshkit_chaos.native.placing import open_placed, place
+from meshkit_chaos.journal.binary_facts import BinaryFacts
+from meshkit_chaos.native.verified_copy import copy_and_verify, open_verified_copy
 from meshkit_chaos.native.verify import host_platform
 
 QUIET_S: Final = 1.0
 """How long the Engine may go on creating resources that a killed Compose process had requested."""
-_ANYBODY_RUNS: Final = 0o555
+_EXECUTABLE_BY_ALL: Final = 0o555
 
 
-def refuse_changed_binary(spec: MemberSpec, state: EnvironmentState) -> None:
+def require_unchanged_binary(spec: MemberSpec, state: EnvironmentState) -> None:
     """Raise EnvironmentProblem if the copy of a member's binary has changed since it was verified."""
     if spec.binary:
-        os.close(open_placed(Path(spec.argv[0]), state.binaries[spec.binary], name=spec.binary))
+        os.close(open_verified_copy(Path(spec.argv[0]), state.binaries[spec.binary], name=spec.binary))
 
 
 class ProjectDeployment:
@@ -41,32 +41,32 @@ class ProjectDeployment:
 
     def __init__(self, state: EnvironmentState, folder: Path, containers: ProjectContainers, project: ComposeProject) -> None:
         self._state, self._folder, self._containers, self._project = state, folder, containers, project
-        self._secrets = Secrets.of(state.description)
-        self._volumes = UndoNotes(folder / "volumes", frozenset[str])
+        self._secrets = Secrets.from_description(state.description)
+        self._volumes = UndoRecords(folder / "volumes", frozenset[str])
         self._compose_finished = False
 
-    def place_binaries(self) -> dict[str, BinaryFacts]:
+    def install_binaries(self) -> dict[str, BinaryFacts]:
         """Copy and verify every binary that a member runs, and return the results by binary name."""
-        home, facts = Path(self._state.description.path).parent, {}
+        base_dir, facts = Path(self._state.description.path).parent, {}
         for name, spec in {spec.binary: spec for spec in self._state.members if spec.binary}.items():
             binary, copy = self._state.description.binaries[name], Path(spec.argv[0])
-            facts[name] = place(
-                home / render(binary.path, spec.values),
+            facts[name] = copy_and_verify(
+                base_dir / render(binary.path, spec.values),
                 copy,
                 name=name,
-                demand=binary.native,
-                wanted=binary.runtime or host_platform(),
+                requirement=binary.native,
+                runtime=binary.runtime or host_platform(),
                 digest=binary.digest,
-                sbom=home / binary.sbom if binary.sbom else None,
+                sbom=base_dir / binary.sbom if binary.sbom else None,
             )
-            copy.chmod(_ANYBODY_RUNS)  # the container may run as another user
+            copy.chmod(_EXECUTABLE_BY_ALL)  # the container may run as another user
         return facts
 
     async def up(self, location: EngineLocation, *, joining: str = "") -> None:
         """Start all services, or only the ``joining`` member. No port is ever opened to another machine."""
         reveal = self._secrets.reveal
         changes = {
-            spec.name: ServiceChanges(
+            spec.name: ServiceOverrides(
                 argv=tuple(map(reveal, spec.argv)),
                 binary=spec.binary,
                 env={name: reveal(text) for name, text in (spec.env | (spec.joining if joining else {})).items()},
@@ -78,10 +78,10 @@ class ProjectDeployment:
         await self._project.up(changes, only=joining)
         self._compose_finished = True
         mounted = frozenset[str]().union(*(one.anonymous_volumes for one in (await self._containers.all()).values()))
-        if anonymous := mounted.difference(external_names(await self._project.model(), "volumes").values()):
+        if anonymous := mounted.difference(external_names(await self._project.load_model(), "volumes").values()):
             self._volumes.write(f"of-{joining}" if joining else "first", anonymous)
 
-    async def forget(self, member: str) -> None:
+    async def remove_member(self, member: str) -> None:
         """Remove a member's container, and those of its project volumes that no other container uses."""
         found = await self._containers.all()
         if (container := found.pop(member, None)) is None:
@@ -89,12 +89,14 @@ class ProjectDeployment:
         await self._containers.engine.remove_container(container.id)
         for volume in container.volumes.difference(*(other.volumes for other in found.values())):
             if volume.startswith(f"{self._containers.project}_"):
-                await self._containers.engine.call("DELETE", f"/volumes/{volume}", allow=GONE)
+                await self._containers.engine.request("DELETE", f"/volumes/{volume}", allow=GONE)
 
     async def remove(self) -> tuple[str, ...]:
         """Remove the project and its copied binaries, and return a description of each leftover."""
         anonymous = frozenset[str]().union(*self._volumes.all().values())
         quiet_s = 0 if self._compose_finished else QUIET_S
-        left = await remove_project(self._containers.engine, self._containers.project, anonymous=anonymous, quiet_s=quiet_s)
-        shutil.rmtree(binaries_in(self._folder), ignore_errors=True)
-        return left
+        leftovers = await remove_project(
+            self._containers.engine, self._containers.project, anonymous=anonymous, quiet_s=quiet_s
+        )
+        shutil.rmtree(binaries_directory(self._folder), ignore_errors=True)
+        return leftovers

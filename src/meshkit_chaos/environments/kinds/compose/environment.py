@@ -14,25 +14,25 @@ import httpx2
 from msgspec import structs
 
 from meshkit_chaos.clock import SystemClock
-from meshkit_chaos.environments import permission
-from meshkit_chaos.environments.acts.layers import MemberActs
-from meshkit_chaos.environments.allowed_commands import Runner
-from meshkit_chaos.environments.checks import run_secretly
-from meshkit_chaos.environments.commands import Ended, Ledger, end_left_commands
-from meshkit_chaos.environments.draining import drain
+from meshkit_chaos.environments import command_allowlist
+from meshkit_chaos.environments.acts.member_actions import MemberActions
+from meshkit_chaos.environments.checks import run_redacted_check
+from meshkit_chaos.environments.command_allowlist import Allowlist
+from meshkit_chaos.environments.command_runner import CommandRunner
+from meshkit_chaos.environments.commands import CommandResult, Ledger, kill_orphaned_commands
+from meshkit_chaos.environments.drain_request import drain
+from meshkit_chaos.environments.kinds.compose.compose_commands import ComposeProject
+from meshkit_chaos.environments.kinds.compose.container_addresses import ContainerRoutes
+from meshkit_chaos.environments.kinds.compose.container_lifecycle import ContainerLifecycle, timeout_for_check
 from meshkit_chaos.environments.kinds.compose.containers import Container, ProjectContainers
-from meshkit_chaos.environments.kinds.compose.deployment import ProjectDeployment, refuse_changed_binary
-from meshkit_chaos.environments.kinds.compose.engine import DockerEngine
-from meshkit_chaos.environments.kinds.compose.lifecycle import ContainerLifecycle, timeout_of
-from meshkit_chaos.environments.kinds.compose.limits import ContainerLimits
-from meshkit_chaos.environments.kinds.compose.links import ContainerLinks
-from meshkit_chaos.environments.kinds.compose.programs import variables_for
-from meshkit_chaos.environments.kinds.compose.project import ComposeProject
-from meshkit_chaos.environments.kinds.compose.project_model import BINARIES
-from meshkit_chaos.environments.kinds.compose.resolving import engine_of, project_of
-from meshkit_chaos.environments.kinds.compose.routes import ContainerRoutes
-from meshkit_chaos.environments.membership import Roster
-from meshkit_chaos.environments.permission import Allowed
+from meshkit_chaos.environments.kinds.compose.deployment import ProjectDeployment, require_unchanged_binary
+from meshkit_chaos.environments.kinds.compose.docker_cli import build_docker_env
+from meshkit_chaos.environments.kinds.compose.engine_client import DockerEngine
+from meshkit_chaos.environments.kinds.compose.environment_state import project_name_of, saved_engine_variables
+from meshkit_chaos.environments.kinds.compose.network_faults import ContainerLinks
+from meshkit_chaos.environments.kinds.compose.project_isolation import BINARY_MOUNT_DIR
+from meshkit_chaos.environments.kinds.compose.resource_limits import ContainerLimits
+from meshkit_chaos.environments.membership import MembershipClient
 from meshkit_chaos.environments.processes import MARKER_VARIABLE
 from meshkit_chaos.environments.role_holders import role_holders
 from meshkit_chaos.environments.secrets import Secrets
@@ -59,9 +59,9 @@ from meshkit_chaos.faults import (
     lever_name,
 )
 from meshkit_chaos.journal.events import MemberUp
-from meshkit_chaos.network.clients import member_client
+from meshkit_chaos.network.http_clients import member_client
 from meshkit_chaos.plan import Capabilities, capabilities_of
-from meshkit_chaos.scenario.kinds.compose.kind import settings_of
+from meshkit_chaos.scenario.kinds.compose.kind import compose_settings_of
 from meshkit_chaos.slo import Check, CheckResult, CommandCheck, Duration
 
 
@@ -81,20 +81,31 @@ class ComposeEnvironment:
         state: EnvironmentState,
         folder: Path,
         *,
-        may_run: Allowed | None = None,
+        may_run: Allowlist | None = None,
         project: ComposeProject | None = None,
         shapes: bool = False,
     ) -> None:
         description = state.description
-        self.state, self.marker, self.secrets = state, state.marker, Secrets.of(description)
-        self._folder, self._description, self._settings, self._shapes = folder, description, settings_of(description), shapes
-        self._may_run = permission.allowed(permission.commands_of(description)) if may_run is None else may_run
+        self.state, self.marker, self.secrets = state, state.marker, Secrets.from_description(description)
+        self._folder, self._description, self._settings, self._shapes = (
+            folder,
+            description,
+            compose_settings_of(description),
+            shapes,
+        )
+        self._may_run = (
+            command_allowlist.build_allowlist(command_allowlist.environment_commands(description))
+            if may_run is None
+            else may_run
+        )
         self._specs = {spec.name: spec for spec in state.members}
         self._running_since: dict[str, int] = {}
         self._started_after: dict[str, int] = {}
         self._server = ""
 
-        self.containers = containers = ProjectContainers(DockerEngine(engine_of(state)), project_of(state), self._specs)
+        self.containers = containers = ProjectContainers(
+            DockerEngine(saved_engine_variables(state)), project_name_of(state), self._specs
+        )
         self._routes = ContainerRoutes(containers)
         self._client = member_client(description.tls, Path(description.path).parent, connect=self._routes.connect)
         self._deployment = ProjectDeployment(state, folder, containers, project or ComposeProject(state))
@@ -102,7 +113,7 @@ class ComposeEnvironment:
         ports = {spec.name: ports_of(spec) for spec in state.members}
         self._links = ContainerLinks(containers, ports, folder=folder, image=self._settings.helper_image)
         self._limits = ContainerLimits(containers, folder)
-        self._acts = MemberActs(folder, description, dict, self)
+        self._acts = MemberActions(folder, description, dict, self)
 
     def capabilities(self) -> Capabilities:
         return capabilities_of(self._description)
@@ -112,23 +123,23 @@ class ComposeEnvironment:
         if self._settings.project:
             raise EnvironmentProblem(f"project {self._settings.project} is managed outside this tool, so it cannot be deployed")
         save_state(self._folder, self.state)
-        if binaries := self._deployment.place_binaries():
+        if binaries := self._deployment.install_binaries():
             self.state = structs.replace(self.state, binaries=binaries)
             save_state(self._folder, self.state)
         await self._deployment.up(await self._routes.location())
         if self._shapes:
-            await self._links.stand_by()
-        await _first_failure(map(self._until_ready, {*await self.containers.all(), *self._specs}))
+            await self._links.prestart_helpers()
+        await _gather_fail_fast(map(self._wait_until_ready, {*await self.containers.all(), *self._specs}))
         return await self.members()
 
     async def members(self) -> tuple[MemberUp, ...]:
-        await self._find_metric_server()
+        await self._resolve_metrics_server()
         found = await self.containers.all()
-        return tuple(self._up_of(spec, found.get(name)) for name, spec in self._specs.items())
+        return tuple(self._describe_member(spec, found.get(name)) for name, spec in self._specs.items())
 
-    def _up_of(self, spec: MemberSpec, container: Container | None) -> MemberUp:
+    def _describe_member(self, spec: MemberSpec, container: Container | None) -> MemberUp:
         """Build the record of a deployed member, with its binary, digests and metrics URL."""
-        state = self._state_of(spec, container)
+        state = self._member_state(spec, container)
         return MemberUp(
             name=spec.name,
             pid=0,
@@ -157,8 +168,8 @@ class ComposeEnvironment:
             case Shape() | Unshape():
                 await (self._links.shape(call) if isinstance(call, Shape) else self._links.unshape(call))
             case Leave():
-                await (await self._roster(about=spec.name)).remove(spec.name)
-                await self._deployment.forget(spec.name)
+                await (await self._build_roster(excluding=spec.name)).remove(spec.name)
+                await self._deployment.remove_member(spec.name)
             case Join():
                 await self._join(spec)
             case Impose() | Lift():
@@ -166,25 +177,25 @@ class ComposeEnvironment:
 
     async def _stop(self, call: Stop) -> None:
         """Drain the member if the call requests it, then stop its container gracefully."""
-        if call.drain and (await self.containers.needed(call.member)).up:
+        if call.drain and (await self.containers.require(call.member)).up:
             await drain(call.member, self._description.drain, self.check)
         await self._lifecycle.stop(call.member, self._description.stop_within)
 
     async def _start(self, spec: MemberSpec, *, joining: bool = False) -> None:
         """Start or recreate a member's container, reapply the active faults, and wait until the member is ready."""
         self._running_since.pop(spec.name, None)
-        refuse_changed_binary(spec, self.state)
+        require_unchanged_binary(spec, self.state)
         async with self._links.turn:
             self._started_after[spec.name] = SystemClock().monotonic_ns()
             if joining:
                 await self._deployment.up(await self._routes.location(), joining=spec.name)
-                await self._limits.renew(spec.name)
+                await self._limits.reapply(spec.name)
             else:
                 await self._lifecycle.start(spec.name)
             self._running_since[spec.name] = SystemClock().monotonic_ns()
-            await self._links.renew()
+            await self._links.reapply()
         await self._lifecycle.reattach_sidecars(spec.name)
-        await self._until_ready(spec.name)
+        await self._wait_until_ready(spec.name)
 
     def started_after(self, member: str) -> int | None:
         return self._started_after.get(member)
@@ -192,26 +203,28 @@ class ComposeEnvironment:
     def running_since(self, member: str) -> int | None:
         return self._running_since.get(member)
 
-    async def _until_ready(self, name: str) -> None:
-        ready = self._description.ready_of(name) if name in self._specs else None
+    async def _wait_until_ready(self, name: str) -> None:
+        ready = self._description.readiness_check_of(name) if name in self._specs else None
         check, within = (ready.check, ready.within) if ready is not None else (None, self._settings.within)
-        await self._lifecycle.until_ready(name, check, within, may_end=name not in self._specs)
+        await self._lifecycle.wait_until_ready(name, check, within, may_exit=name not in self._specs)
 
     async def _join(self, spec: MemberSpec) -> None:
         """Add a member to the system's membership list if it is missing, and start the member.
 
         The old container is removed before the member is added, so a listed member can always be started as it is.
         """
-        roster = await self._roster(about=spec.name)
-        if not await roster.has(spec.name):
-            await self._deployment.forget(spec.name)
+        roster = await self._build_roster(excluding=spec.name)
+        if not await roster.is_listed(spec.name):
+            await self._deployment.remove_member(spec.name)
             await roster.add(spec.name)
         await self._start(spec, joining=await self.containers.find(spec.name) is None)
 
-    async def _roster(self, *, about: str = "") -> Roster:
+    async def _build_roster(self, *, excluding: str = "") -> MembershipClient:
         """Return an editor for the system's membership list that uses the running members, except ``excluding``."""
-        up = [name for name, one in (await self.containers.all()).items() if name != about and one.up and not one.paused]
-        return Roster.of(self._description, self._specs, up=lambda: up, secrets=self.secrets, client=self._client)
+        up = [name for name, one in (await self.containers.all()).items() if name != excluding and one.up and not one.paused]
+        return MembershipClient.from_description(
+            self._description, self._specs, up=lambda: up, secrets=self.secrets, client=self._client
+        )
 
     async def _change_condition(self, call: Impose | Lift, spec: MemberSpec) -> None:
         """Apply or revert a CPU limit, a memory limit or a named action on a member."""
@@ -227,20 +240,20 @@ class ComposeEnvironment:
 
     async def observe(self) -> dict[str, MemberState]:
         """Return each member's current state, with its active faults. A member without a container is down."""
-        links = await self._links.in_force()
-        listed = await (await self._roster()).membership() if self._description.membership is not None else {}
-        found, seen = await self.containers.all(), {}
+        links = await self._links.read_active_layers()
+        listed = await (await self._build_roster()).membership() if self._description.membership is not None else {}
+        found, states = await self.containers.all(), {}
         for name, spec in self._specs.items():
             counts = links.get(name, {})
             limits = self._limits.seen(name, found[name]) if name in found else {}
-            seen[name] = structs.replace(
-                self._state_of(spec, found.get(name)),
+            states[name] = structs.replace(
+                self._member_state(spec, found.get(name)),
                 layers=tuple(sorted(counts)),
                 counts=counts,
                 membership=listed.get(name, ""),
                 conditions=limits | await self._acts.seen(spec, frozen=name in found and found[name].paused),
             )
-        return seen
+        return states
 
     async def observe_each(self) -> dict[str, MemberState | EnvironmentProblem]:
         """Return each member's basic state, or the error that prevented reading it."""
@@ -248,16 +261,16 @@ class ComposeEnvironment:
             found = await self.containers.all()
         except EnvironmentProblem as error:
             return dict.fromkeys(self._specs, error)
-        return {name: self._state_of(spec, found.get(name)) for name, spec in self._specs.items()}
+        return {name: self._member_state(spec, found.get(name)) for name, spec in self._specs.items()}
 
-    def _state_of(self, spec: MemberSpec, container: Container | None) -> MemberState:
+    def _member_state(self, spec: MemberSpec, container: Container | None) -> MemberState:
         """Build a member's state from its container.
 
         The binary digest is the image's digest, unless the container runs a binary that the environment mounted.
         """
         if container is None or not container.up:
             return MemberState(up=False, paused=False)
-        mounted = container.facts["Config"]["Entrypoint"] == [f"{BINARIES}/{spec.binary}"]
+        mounted = container.facts["Config"]["Entrypoint"] == [f"{BINARY_MOUNT_DIR}/{spec.binary}"]
         binary = self.state.binaries.get(spec.binary) if mounted else None
         return MemberState(
             up=True,
@@ -268,20 +281,20 @@ class ComposeEnvironment:
         )
 
     async def holders(self, role: str) -> frozenset[str]:
-        return await role_holders(role, self._description, ask=self.check, timeout_of=timeout_of)
+        return await role_holders(role, self._description, check_member=self.check, timeout_of=timeout_for_check)
 
     async def ping_gateway(self) -> None:
-        await self.containers.engine.call("GET", "/_ping")
+        await self.containers.engine.request("GET", "/_ping")
 
     async def check(self, member: str, check: Check, timeout: Duration) -> CheckResult:  # noqa: ASYNC109  # part of the check
         """Run a check against a member from this machine, which no network fault affects."""
         values = self._spec(member).values
         if isinstance(check, CommandCheck):
             try:
-                values = await self._routes.for_command(check.argv, values)
+                values = await self._routes.resolve_command_values(check.argv, values)
             except EnvironmentProblem as error:
                 return CheckResult(False, error.message)
-        return await run_secretly(
+        return await run_redacted_check(
             check,
             values=values,
             secrets=self.secrets,
@@ -292,16 +305,18 @@ class ComposeEnvironment:
             reach=self._routes,
         )
 
-    async def operate(self, member: str, argv: tuple[str, ...], *, what: str, within: Duration, undoes: bool) -> Ended:
+    async def run_member_command(
+        self, member: str, argv: tuple[str, ...], *, what: str, within: Duration, undoes: bool
+    ) -> CommandResult:
         """Run a user-defined command for a member on this machine, with ``docker`` pointed at the environment's Engine."""
-        runner = Runner.beside(self._description.path, secrets=self.secrets, may_run=self._may_run)
-        values = await self._routes.for_command(argv, self._spec(member).values)
-        env = variables_for(engine_of(self.state)) | {MARKER_VARIABLE: self.marker}
-        ledger = Ledger(folder=self._folder, must=not undoes)
+        runner = CommandRunner.beside(self._description.path, secrets=self.secrets, may_run=self._may_run)
+        values = await self._routes.resolve_command_values(argv, self._spec(member).values)
+        env = build_docker_env(saved_engine_variables(self.state)) | {MARKER_VARIABLE: self.marker}
+        ledger = Ledger(folder=self._folder, required=not undoes)
         return await runner.run(argv, what=what, values=values, env=env, within=within, ledger=ledger)
 
-    def allow(self, more: Allowed) -> None:
-        self._may_run |= more
+    def allow(self, commands: Allowlist) -> None:
+        self._may_run |= commands
 
     def scrape_targets(self) -> dict[str, str]:
         return {name: spec.metrics for name, spec in self._specs.items() if spec.metrics}
@@ -309,17 +324,17 @@ class ComposeEnvironment:
     def client(self) -> httpx2.AsyncClient:
         return self._client
 
-    async def _find_metric_server(self) -> None:
+    async def _resolve_metrics_server(self) -> None:
         """Look up and store the URL at which this process can reach the external metrics server, if there is one."""
         if self._description.metrics is not None and (server := self._description.metrics.external) is not None:
-            self._server = await self._routes.for_url(render(server.access.url, self.state.members[0].values))
+            self._server = await self._routes.resolve_url(render(server.access.url, self.state.members[0].values))
 
     def metric_server_url(self) -> str:
         return self._server
 
     async def quiesce(self) -> tuple[str, ...]:
         """End the commands that a runner left behind, and return a description of any that remain."""
-        return await end_left_commands(self._folder)
+        return await kill_orphaned_commands(self._folder)
 
     async def teardown(self) -> tuple[str, ...]:
         """End leftover commands, remove the project unless it is managed externally, and describe what remains."""
@@ -336,9 +351,9 @@ class ComposeEnvironment:
         return self._specs[member]
 
 
-async def _first_failure(work: Iterable[Awaitable[None]]) -> None:
+async def _gather_fail_fast(awaitables: Iterable[Awaitable[None]]) -> None:
     """Run the awaitables concurrently. The first failure cancels the others and is raised."""
-    tasks = [asyncio.ensure_future(one) for one in work]
+    tasks = [asyncio.ensure_future(one) for one in awaitables]
     try:
         await asyncio.gather(*tasks)
     finally:

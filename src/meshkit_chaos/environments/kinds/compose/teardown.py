@@ -11,12 +11,12 @@ from typing import Final
 
 from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.environments.kinds.compose.containers import PROJECT_LABEL
-from meshkit_chaos.environments.kinds.compose.engine import GONE, DockerEngine
-from meshkit_chaos.environments.kinds.compose.link_helpers import HELPER_LABEL
+from meshkit_chaos.environments.kinds.compose.engine_client import GONE, DockerEngine
+from meshkit_chaos.environments.kinds.compose.network_helper_containers import HELPER_LABEL
 from meshkit_chaos.errors import EnvironmentProblem
 
-_PATIENCE_NS: Final = 6 * 10**9
-_AGAIN_S: Final = 0.2
+_RETRY_FOR_NS: Final = 6 * 10**9
+_RETRY_DELAY_S: Final = 0.2
 
 
 async def remove_project(engine: DockerEngine, project: str, *, anonymous: Collection[str], quiet_s: float) -> tuple[str, ...]:
@@ -27,37 +27,41 @@ async def remove_project(engine: DockerEngine, project: str, *, anonymous: Colle
     process that has since been killed.
     """
     clock = SystemClock()
-    until = clock.monotonic_ns() + _PATIENCE_NS
+    deadline = clock.monotonic_ns() + _RETRY_FOR_NS
     while True:
         try:
-            found, left = await _sweep(engine, project, anonymous)
+            found, leftovers = await _remove_all_once(engine, project, anonymous)
             if not found and quiet_s:
                 await asyncio.sleep(quiet_s)
-                found, left = await _sweep(engine, project, anonymous)
+                found, leftovers = await _remove_all_once(engine, project, anonymous)
         except EnvironmentProblem as error:
-            found, left = True, [f"project {project} may still be there: {error.message}"]
-        if not found or (left and clock.monotonic_ns() >= until):
-            return tuple(left)
-        if left:
-            await asyncio.sleep(_AGAIN_S)
+            found, leftovers = True, [f"project {project} may still be there: {error.message}"]
+        if not found or (leftovers and clock.monotonic_ns() >= deadline):
+            return tuple(leftovers)
+        if leftovers:
+            await asyncio.sleep(_RETRY_DELAY_S)
 
 
-async def _sweep(engine: DockerEngine, project: str, anonymous: Collection[str]) -> tuple[bool, list[str]]:
+async def _remove_all_once(engine: DockerEngine, project: str, anonymous: Collection[str]) -> tuple[bool, list[str]]:
     """Try once to remove a project's resources. Return whether any were found, and the errors for those that remain."""
     label = f"{PROJECT_LABEL}={project}"
-    listed = await engine.labelled("containers", f"{HELPER_LABEL}={project}") + await engine.labelled("containers", label)
-    left = await asyncio.gather(*(_remove(engine, "container", one["Names"][0].lstrip("/"), one["Id"]) for one in listed))
-    rest = [("network", one["Name"], one["Id"]) for one in await engine.labelled("networks", label)]
-    rest += [("volume", one["Name"], one["Name"]) for one in await engine.labelled("volumes", label)]
+    listed = await engine.list_by_label("containers", f"{HELPER_LABEL}={project}") + await engine.list_by_label(
+        "containers", label
+    )
+    errors = await asyncio.gather(
+        *(_remove_resource(engine, "container", one["Names"][0].lstrip("/"), one["Id"]) for one in listed)
+    )
+    rest = [("network", one["Name"], one["Id"]) for one in await engine.list_by_label("networks", label)]
+    rest += [("volume", one["Name"], one["Name"]) for one in await engine.list_by_label("volumes", label)]
     rest += [("volume", name, name) for name in anonymous if await engine.get(f"/volumes/{name}") is not None]
-    left += await asyncio.gather(*(_remove(engine, *one) for one in rest))
-    return bool(listed or rest), [said for said in left if said]
+    errors += await asyncio.gather(*(_remove_resource(engine, *one) for one in rest))
+    return bool(listed or rest), [message for message in errors if message]
 
 
-async def _remove(engine: DockerEngine, what: str, name: str, key: str) -> str:
+async def _remove_resource(engine: DockerEngine, kind: str, name: str, key: str) -> str:
     """Remove one container, network or volume, and return an error message, or "" on success."""
     try:
-        await (engine.remove_container(key) if what == "container" else engine.call("DELETE", f"/{what}s/{key}", allow=GONE))
+        await (engine.remove_container(key) if kind == "container" else engine.request("DELETE", f"/{kind}s/{key}", allow=GONE))
     except EnvironmentProblem as error:
-        return f"the {what} {name} is still there: {error.message}"
+        return f"the {kind} {name} is still there: {error.message}"
     return ""

@@ -12,24 +12,30 @@ from collections.abc import Awaitable, Callable, Mapping
 from http import HTTPStatus
 from typing import Final
 
-from meshkit_chaos.environments.kinds.kubernetes.client.api import ApiRefusal, KubeApi
-from meshkit_chaos.environments.kinds.kubernetes.client.resources import LEASES, Object, at, seconds_of, timestamp
+from meshkit_chaos.environments.kinds.kubernetes.client.api import ApiError, KubeApi
+from meshkit_chaos.environments.kinds.kubernetes.client.resources import (
+    LEASES,
+    KubeObject,
+    dig,
+    format_timestamp,
+    parse_timestamp,
+)
 from meshkit_chaos.errors import EnvironmentBusy, EnvironmentProblem
 
 LEASE_NAME: Final = "meshkit-chaos"
-LASTING_S: Final = 30
+LEASE_DURATION_S: Final = 30
 _RENEW_EVERY_S: Final = 5
-_NOTE: Final = "undo.meshkit-chaos/"
-_TRIES: Final = 5
+_NOTE_PREFIX: Final = "undo.meshkit-chaos/"
+_MAX_ATTEMPTS: Final = 5
 CleanUp = Callable[[], Awaitable[None]]
 
 
-def seconds_left(lease: Object, now: float) -> float:
+def seconds_until_expiry(lease: KubeObject, now: float) -> float:
     """Return the seconds until a Lease expires, or 0 if it has expired or has no holder."""
-    renewed = at(lease, "spec.renewTime")
-    if not renewed or not at(lease, "spec.holderIdentity"):
+    renewed = dig(lease, "spec.renewTime")
+    if not renewed or not dig(lease, "spec.holderIdentity"):
         return 0
-    return max(0, seconds_of(renewed) + int(at(lease, "spec.leaseDurationSeconds", 0)) - now)
+    return max(0, parse_timestamp(renewed) + int(dig(lease, "spec.leaseDurationSeconds", 0)) - now)
 
 
 class NamespaceLease:
@@ -46,12 +52,12 @@ class NamespaceLease:
         self._writing = asyncio.Lock()
 
     @property
-    def taken(self) -> bool:
+    def acquired(self) -> bool:
         """Whether this process has acquired the Lease. The Lease may have been lost since."""
         return bool(self._uid)
 
     @property
-    def owner_reference(self) -> Object:
+    def owner_reference(self) -> KubeObject:
         """The owner reference that makes the cluster delete an object together with this Lease."""
         assert self._uid, "nothing is broken without the Lease"
         return {"apiVersion": LEASES.version, "kind": LEASES.kind, "name": LEASE_NAME, "uid": self._uid}
@@ -63,37 +69,41 @@ class NamespaceLease:
         """
         try:
             if (found := await self._api.find(self._path)) is not None:
-                self._refuse_held(found)
-                self._keep(await self._api.replace(self._path, {**found, "spec": self._spec()}))
+                self._raise_if_held(found)
+                self._keep(await self._api.replace(self._path, {**found, "spec": self._build_spec()}))
                 await self.give_back(clean_up)
             self._keep(
-                await self._api.create(LEASES.path(self._namespace), LEASES.new({"name": LEASE_NAME}, spec=self._spec()))
+                await self._api.create(LEASES.path(self._namespace), LEASES.new({"name": LEASE_NAME}, spec=self._build_spec()))
             )
-        except ApiRefusal as refusal:
-            if refusal.status != HTTPStatus.CONFLICT:
+        except ApiError as error:
+            if error.status != HTTPStatus.CONFLICT:
                 raise
-            raise self._busy("another run, which started just before this one") from None
+            raise self._busy_error("another run, which started just before this one") from None
 
-    async def refuse_if_held(self) -> None:
+    async def require_free(self) -> None:
         """Raise EnvironmentBusy if another run holds the Lease. This takes one request, so it is cheap to poll.
 
         A missing permission to read the Lease is ignored here, and reported later with all other missing permissions.
         """
-        with contextlib.suppress(ApiRefusal):
-            self._refuse_held(await self._api.get(self._path))
+        with contextlib.suppress(ApiError):
+            self._raise_if_held(await self._api.get(self._path))
 
-    def _refuse_held(self, lease: Object) -> None:
-        if (holder := at(lease, "spec.holderIdentity")) != self._holder and seconds_left(lease, self._api.now()):
-            raise self._busy(holder)
+    def _raise_if_held(self, lease: KubeObject) -> None:
+        if (holder := dig(lease, "spec.holderIdentity")) != self._holder and seconds_until_expiry(lease, self._api.now()):
+            raise self._busy_error(holder)
 
-    def _busy(self, holder: str) -> EnvironmentBusy:
-        hint = f"to wait for it, use `run --wait 10m`; the Lease of a crashed run expires after {LASTING_S}s"
+    def _busy_error(self, holder: str) -> EnvironmentBusy:
+        hint = f"to wait for it, use `run --wait 10m`; the Lease of a crashed run expires after {LEASE_DURATION_S}s"
         return EnvironmentBusy(f"namespace {self._namespace} is held by {holder}", hint=hint)
 
-    def _spec(self) -> Object:
-        return {"holderIdentity": self._holder, "leaseDurationSeconds": LASTING_S, "renewTime": timestamp(self._api.now())}
+    def _build_spec(self) -> KubeObject:
+        return {
+            "holderIdentity": self._holder,
+            "leaseDurationSeconds": LEASE_DURATION_S,
+            "renewTime": format_timestamp(self._api.now()),
+        }
 
-    def _keep(self, lease: Object) -> None:
+    def _keep(self, lease: KubeObject) -> None:
         self._uid = lease["metadata"]["uid"]
         self._renewing = asyncio.create_task(self._renew_forever())
 
@@ -103,10 +113,10 @@ class NamespaceLease:
             with contextlib.suppress(EnvironmentProblem):  # the next action also renews, and reports errors
                 await self.renew()
 
-    async def _ours(self) -> Object | None:
+    async def _find_own_lease(self) -> KubeObject | None:
         """Return the Lease object if this holder still has it, otherwise None."""
         found = await self._api.find(self._path)
-        same = at(found, "spec.holderIdentity") == self._holder and self._uid in {"", at(found, "metadata.uid")}
+        same = dig(found, "spec.holderIdentity") == self._holder and self._uid in {"", dig(found, "metadata.uid")}
         return found if same else None
 
     async def notes(self) -> dict[str, str]:
@@ -114,8 +124,8 @@ class NamespaceLease:
 
         Empty if the Lease has another holder.
         """
-        written = at(await self._ours(), "metadata.annotations", {})
-        return {key.removeprefix(_NOTE): text for key, text in written.items() if key.startswith(_NOTE)}
+        annotations = dig(await self._find_own_lease(), "metadata.annotations", {})
+        return {key.removeprefix(_NOTE_PREFIX): text for key, text in annotations.items() if key.startswith(_NOTE_PREFIX)}
 
     async def renew(self, notes: Mapping[str, str] | None = None) -> None:
         """Renew the Lease and add undo notes to it. A note with an empty text is removed.
@@ -123,18 +133,21 @@ class NamespaceLease:
         Raises EnvironmentProblem if this run no longer holds the Lease.
         """
         async with self._writing:
-            for left in reversed(range(_TRIES)):
-                if (found := await self._ours()) is None:
-                    said = f"this run has lost the Lease of namespace {self._namespace}, so it cannot inject any more faults"
+            for retries_left in reversed(range(_MAX_ATTEMPTS)):
+                if (found := await self._find_own_lease()) is None:
+                    message = f"this run has lost the Lease of namespace {self._namespace}, so it cannot inject any more faults"
                     raise EnvironmentProblem(
-                        said, hint=f"the Lease was deleted, or another run took it after it was not renewed for {LASTING_S}s"
+                        message,
+                        hint=f"the Lease was deleted, or another run took it after it was not renewed for {LEASE_DURATION_S}s",
                     )
-                written = at(found, "metadata.annotations", {}) | {_NOTE + key: text for key, text in (notes or {}).items()}
-                found["metadata"]["annotations"] = {key: text for key, text in written.items() if text}
+                annotations = dig(found, "metadata.annotations", {}) | {
+                    _NOTE_PREFIX + key: text for key, text in (notes or {}).items()
+                }
+                found["metadata"]["annotations"] = {key: text for key, text in annotations.items() if text}
                 try:
-                    await self._api.replace(self._path, {**found, "spec": self._spec()})
-                except ApiRefusal as refusal:
-                    if refusal.status != HTTPStatus.CONFLICT or not left:
+                    await self._api.replace(self._path, {**found, "spec": self._build_spec()})
+                except ApiError as error:
+                    if error.status != HTTPStatus.CONFLICT or not retries_left:
                         raise
                 else:
                     return
@@ -145,7 +158,7 @@ class NamespaceLease:
         If ``clean_up`` raises, the Lease stays until it expires, and the next run retries the clean-up.
         """
         try:
-            if self._uid and await self._ours() is not None:
+            if self._uid and await self._find_own_lease() is not None:
                 await clean_up()
                 async with self._writing:
                     await self._api.delete(self._path, uid=self._uid)

@@ -19,22 +19,31 @@ from typing import Any, Final
 import yaml
 
 from meshkit_chaos.environments.kinds.kubernetes.client.api import KubeApi
-from meshkit_chaos.environments.kinds.kubernetes.client.resources import WORKLOADS, ApiResource, Object, at, name_of
-from meshkit_chaos.environments.kinds.kubernetes.needs import ClusterNeed
-from meshkit_chaos.environments.kinds.kubernetes.preflight import workload_lacks
-from meshkit_chaos.environments.tool_output import output_of
+from meshkit_chaos.environments.kinds.kubernetes.client.resources import WORKLOADS, ApiResource, KubeObject, dig, name_of
+from meshkit_chaos.environments.kinds.kubernetes.cluster_requirements import ClusterNeed
+from meshkit_chaos.environments.kinds.kubernetes.preflight import find_workload_spec_problems
+from meshkit_chaos.environments.tool_output import capture_output
 from meshkit_chaos.errors import CannotRun
-from meshkit_chaos.scenario.kinds.kubernetes.settings import KubernetesMesh
+from meshkit_chaos.scenario.kinds.kubernetes.settings import KubernetesSettings
 from meshkit_chaos.text_files import plain_utf8
 
-ANY_NAMESPACE: Final = "meshkit-chaos-namespace"
+NAMESPACE_PLACEHOLDER: Final = "meshkit-chaos-namespace"
 """Stands for the run's namespace anywhere in a manifest. It is a valid name, so ``helm template --namespace`` accepts it."""
 _SUFFIXES: Final = (".yaml", ".yml", ".json")
 _KUSTOMIZATIONS: Final = ("kustomization.yaml", "kustomization.yml", "Kustomization")
 _VERSION: Final = re.compile(r"([a-z0-9][a-z0-9.-]*/)?v[a-z0-9]+")
-_FIRST: Final = ("ResourceQuota", "LimitRange", "ServiceAccount", "Secret", "ConfigMap", "Role", "RoleBinding", "Service")
+_CREATED_FIRST: Final = (
+    "ResourceQuota",
+    "LimitRange",
+    "ServiceAccount",
+    "Secret",
+    "ConfigMap",
+    "Role",
+    "RoleBinding",
+    "Service",
+)
 """The kinds that pods need when they start."""
-_LARGEST: Final = 16 * 2**20
+_MAX_FILE_BYTES: Final = 16 * 2**20
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,13 +51,13 @@ class Manifest:
     """One Kubernetes object to deploy, and the file that it came from."""
 
     source: Path
-    body: Object
+    body: KubeObject
 
     def __str__(self) -> str:
         return f"{self.body['kind']} {self.body['metadata']['name']} in {self.source}"
 
 
-class _AsKubectl(yaml.SafeLoader):
+class _KubectlLoader(yaml.SafeLoader):
     """A YAML loader that, like kubectl, keeps dates, times such as ``12:30`` and a lone ``=`` as strings."""
 
     def construct_object(self, node: yaml.Node, deep: bool = False) -> Any:
@@ -57,41 +66,48 @@ class _AsKubectl(yaml.SafeLoader):
         return node.value if as_text else super().construct_object(node, deep)
 
 
-async def read_manifests(mesh: KubernetesMesh) -> list[Manifest]:
+async def read_manifests(mesh: KubernetesSettings) -> list[Manifest]:
     """Read the environment's manifests in creation order. Raises CannotRun, or EnvironmentProblem if kustomize fails."""
     found: list[Manifest] = []
-    namespace = mesh.namespace or ANY_NAMESPACE
+    namespace = mesh.namespace or NAMESPACE_PLACEHOLDER
     for path in map(Path, mesh.deploy.manifests if mesh.deploy is not None else ()):
-        texts = {path: await _kustomized(path)} if _is_kustomization(path) else _files(path)
-        found += [one for source, text in texts.items() for one in _parsed(source, text.replace(ANY_NAMESPACE, namespace))]
-    return sorted(found, key=lambda one: _FIRST.index(one.body["kind"]) if one.body["kind"] in _FIRST else len(_FIRST))
+        texts = {path: await _run_kustomize(path)} if _is_kustomization(path) else _read_files(path)
+        found += [
+            one
+            for source, text in texts.items()
+            for one in _parse_manifests(source, text.replace(NAMESPACE_PLACEHOLDER, namespace))
+        ]
+    return sorted(
+        found,
+        key=lambda one: _CREATED_FIRST.index(one.body["kind"]) if one.body["kind"] in _CREATED_FIRST else len(_CREATED_FIRST),
+    )
 
 
 def _is_kustomization(path: Path) -> bool:
     return path.name in _KUSTOMIZATIONS or any((path / name).is_file() for name in _KUSTOMIZATIONS)
 
 
-async def _kustomized(path: Path) -> str:
+async def _run_kustomize(path: Path) -> str:
     program = ("kustomize", "build") if shutil.which("kustomize") else ("kubectl", "kustomize")
     folder = path.parent if path.name in _KUSTOMIZATIONS else path
-    what = f"`{' '.join(program)}` for {folder}"
+    label = f"`{' '.join(program)}` for {folder}"
     return (
-        await output_of((*program, str(folder)), what=what, env=os.environ, install="install kubectl or kustomize")
+        await capture_output((*program, str(folder)), what=label, env=os.environ, install_hint="install kubectl or kustomize")
     ).decode()
 
 
-def _files(path: Path) -> dict[Path, str]:
+def _read_files(path: Path) -> dict[Path, str]:
     """Return the text of a manifest file, or of each manifest in a directory. Raises CannotRun for a Helm chart."""
     if (path / "Chart.yaml").is_file():
         raise CannotRun(
             f"{path} is a Helm chart",
-            hint=f"render it with `helm template --namespace {ANY_NAMESPACE}`, and list the output file instead",
+            hint=f"render it with `helm template --namespace {NAMESPACE_PLACEHOLDER}`, and list the output file instead",
         )
     texts = {}
-    for file in _files_below(path) if path.is_dir() else [path]:
+    for file in _find_manifest_files(path) if path.is_dir() else [path]:
         try:
-            if file.stat().st_size > _LARGEST:
-                raise CannotRun(f"the manifest {file} is larger than {_LARGEST // 2**20} MB")
+            if file.stat().st_size > _MAX_FILE_BYTES:
+                raise CannotRun(f"the manifest {file} is larger than {_MAX_FILE_BYTES // 2**20} MB")
             texts[file] = plain_utf8(file.read_bytes()).decode()
         except OSError as error:
             hint = "paths under `deploy` are relative to the environment file"
@@ -101,7 +117,7 @@ def _files(path: Path) -> dict[Path, str]:
     return texts
 
 
-def _files_below(folder: Path) -> list[Path]:
+def _find_manifest_files(folder: Path) -> list[Path]:
     """Return the YAML and JSON files below a directory.
 
     Hidden files are skipped, because a mounted ConfigMap has a second copy of each file in a hidden directory.
@@ -110,39 +126,39 @@ def _files_below(folder: Path) -> list[Path]:
     return sorted(one for one in found if not any(part.startswith(".") for part in one.relative_to(folder).parts))
 
 
-def _documents(text: str) -> list[Any]:
+def _load_documents(text: str) -> list[Any]:
     """Parse text as one JSON document, or else as a stream of YAML documents."""
     with contextlib.suppress(ValueError):
         return [json.loads(text)]  # JSON may be indented with tabs, unlike YAML
-    return [one for one in yaml.load_all(text, _AsKubectl) if one is not None]
+    return [one for one in yaml.load_all(text, _KubectlLoader) if one is not None]
 
 
-def _parsed(source: Path, text: str) -> Iterator[Manifest]:
+def _parse_manifests(source: Path, text: str) -> Iterator[Manifest]:
     try:
-        documents = _documents(text)
+        documents = _load_documents(text)
     except (yaml.YAMLError, RecursionError) as error:  # the parser's message could quote a Secret
         mark = getattr(error, "problem_mark", None)
         raise CannotRun(f"the manifest {source}{f':{mark.line + 1}' if mark else ''} is not valid YAML") from None
     for number, document in enumerate(documents, start=1):
-        for body in at(document, "items", ()) if at(document, "kind") == "List" else [document]:
-            named = all(isinstance(at(body, key), str) for key in ("kind", "metadata.name"))
+        for body in dig(document, "items", ()) if dig(document, "kind") == "List" else [document]:
+            named = all(isinstance(dig(body, key), str) for key in ("kind", "metadata.name"))
             if not named or not _VERSION.fullmatch(str(body.get("apiVersion"))):
                 raise CannotRun(
                     f"document {number} of {source} is not a Kubernetes manifest; expected apiVersion, kind and metadata.name"
                 )
-            if "install" in at(body, "metadata.annotations", {}).get("helm.sh/hook", "install"):  # skip a chart's tests
+            if "install" in dig(body, "metadata.annotations", {}).get("helm.sh/hook", "install"):  # skip a chart's tests
                 yield Manifest(source, body)
 
 
-async def placed_manifests(
-    api: KubeApi, mesh: KubernetesMesh, needs: Collection[ClusterNeed], *, count: int
+async def load_validated_manifests(
+    api: KubeApi, mesh: KubernetesSettings, needs: Collection[ClusterNeed], *, count: int
 ) -> list[tuple[ApiResource, Manifest]]:
     """Read the manifests, check that the cluster can deploy them, and pair each with its resource type.
 
     ``count`` is the expected number of replicas. Raises CannotRun with every reason.
     """
-    manifests, namespace = await read_manifests(mesh), mesh.namespace or ANY_NAMESPACE
-    served = {version: await api.served(version) for version in {one.body["apiVersion"] for one in manifests}}
+    manifests, namespace = await read_manifests(mesh), mesh.namespace or NAMESPACE_PLACEHOLDER
+    served = {version: await api.list_resource_types(version) for version in {one.body["apiVersion"] for one in manifests}}
     found, reasons = [], []
     for manifest in manifests:
         version, kind = manifest.body["apiVersion"], manifest.body["kind"]
@@ -153,15 +169,20 @@ async def placed_manifests(
             reasons.append(f"{manifest} is cluster-scoped: remove it, because each run creates its own namespace")
         elif not resource["namespaced"]:
             reasons.append(f"{manifest} is cluster-scoped and would outlive the run: install it beforehand")
-        elif (other := at(manifest.body, "metadata.namespace") or namespace) != namespace:
+        elif (other := dig(manifest.body, "metadata.namespace") or namespace) != namespace:
             reasons.append(
-                f"{manifest} is for namespace {other}, not the run's own: remove its namespace, or write {ANY_NAMESPACE}"
+                f"{manifest} is for namespace {other}, not the run's own: remove its namespace, or write "
+                f"{NAMESPACE_PLACEHOLDER}"
             )
         else:
             found.append((ApiResource(version, kind, resource["name"]), manifest))
     wanted = (WORKLOADS[mesh.workload_kind].kind, mesh.workload)
     workload = next((one.body for one in manifests if (one.body["kind"], name_of(one.body)) == wanted), None)
-    reasons += workload_lacks(workload, mesh, needs, count=count) if workload else [f"the manifests have no {' '.join(wanted)}"]
+    reasons += (
+        find_workload_spec_problems(workload, mesh, needs, count=count)
+        if workload
+        else [f"the manifests have no {' '.join(wanted)}"]
+    )
     if reasons:
         raise CannotRun("; ".join(reasons))
     return found

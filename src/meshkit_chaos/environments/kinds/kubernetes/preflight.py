@@ -4,135 +4,152 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator
 
-from meshkit_chaos.environments.kinds.kubernetes.client.api import DRY_RUN, ApiRefusal, KubeApi
+from meshkit_chaos.environments.kinds.kubernetes.client.api import DRY_RUN, ApiError, KubeApi
 from meshkit_chaos.environments.kinds.kubernetes.client.resources import (
     ACCESS_REVIEWS,
     NETWORK_CHAOS,
     POD_CHAOS,
     POD_METRICS,
     PODS,
-    Object,
-    at,
+    KubeObject,
+    dig,
 )
-from meshkit_chaos.environments.kinds.kubernetes.levers.chaos_objects import selecting
-from meshkit_chaos.environments.kinds.kubernetes.levers.limits import cannot_limit
-from meshkit_chaos.environments.kinds.kubernetes.levers.metering import NO_IMAGE, meter_pod
-from meshkit_chaos.environments.kinds.kubernetes.levers.pausing import helper_pod
-from meshkit_chaos.environments.kinds.kubernetes.levers.scope import side_by_side
-from meshkit_chaos.environments.kinds.kubernetes.needs import OF_CHAOS_MESH, AccessRight, ClusterNeed, rights_for
-from meshkit_chaos.environments.kinds.kubernetes.pods import WorkloadPods
-from meshkit_chaos.scenario.kinds.kubernetes.settings import KubernetesMesh
+from meshkit_chaos.environments.kinds.kubernetes.cluster_requirements import (
+    CHAOS_MESH_NEEDS,
+    AccessRight,
+    ClusterNeed,
+    rights_for,
+)
+from meshkit_chaos.environments.kinds.kubernetes.levers.action_context import gather_all
+from meshkit_chaos.environments.kinds.kubernetes.levers.chaos_mesh_objects import build_pod_selector
+from meshkit_chaos.environments.kinds.kubernetes.levers.limit_meters import NO_IMAGE_MESSAGE, build_meter_pod
+from meshkit_chaos.environments.kinds.kubernetes.levers.pause import build_pause_pod
+from meshkit_chaos.environments.kinds.kubernetes.levers.resource_limits import explain_cannot_limit
+from meshkit_chaos.environments.kinds.kubernetes.member_pods import WorkloadPods
+from meshkit_chaos.scenario.kinds.kubernetes.settings import KubernetesSettings
 
 
-async def cluster_lacks(api: KubeApi, mesh: KubernetesMesh, needs: Collection[ClusterNeed]) -> list[str]:
+async def find_cluster_problems(api: KubeApi, mesh: KubernetesSettings, needs: Collection[ClusterNeed]) -> list[str]:
     """Return a message for each needed component that is not installed, and for the rights that the user lacks."""
     reasons = []
-    if any(need in needs for need in OF_CHAOS_MESH) and not await api.served(POD_CHAOS.version):
+    if any(need in needs for need in CHAOS_MESH_NEEDS) and not await api.list_resource_types(POD_CHAOS.version):
         reasons.append("Chaos Mesh is not installed; it is needed for kill, network faults, and a stop with a hold")
     resizes = ClusterNeed.CPU in needs or ClusterNeed.MEMORY in needs
-    if resizes and all(one["name"] != "pods/resize" for one in await api.served(PODS.version)):
+    if resizes and all(one["name"] != "pods/resize" for one in await api.list_resource_types(PODS.version)):
         reasons.append(
             "this cluster cannot resize pods in place (Kubernetes 1.33), which cpu-pressure and memory-pressure need"
         )
-    if ClusterNeed.MEMORY in needs and not await api.served(POD_METRICS.version) and (why := await cannot_meter(api, mesh)):
+    if (
+        ClusterNeed.MEMORY in needs
+        and not await api.list_resource_types(POD_METRICS.version)
+        and (reason := await explain_cannot_meter(api, mesh))
+    ):
         reasons.append(
-            f"metrics-server is not installed, and memory-pressure needs it or the helper pod to read memory use ({why})"
+            f"metrics-server is not installed, and memory-pressure needs it or the helper pod to read memory use ({reason})"
         )
-    if denied := await _denied(api, mesh, [need for need in needs if need is not ClusterNeed.METERING]):
+    if denied := await _describe_missing_rights(api, mesh, [need for need in needs if need is not ClusterNeed.METERING]):
         reasons.append(denied)
     return reasons
 
 
-async def cannot_meter(api: KubeApi, mesh: KubernetesMesh) -> str:
+async def explain_cannot_meter(api: KubeApi, mesh: KubernetesSettings) -> str:
     """Return the reason why the helper pod that measures limits cannot run, or "" if it can.
 
     A run starts without this helper, but cannot pass unless the member is OOM-killed.
     """
     if mesh.pause_helper is None:
-        return NO_IMAGE
-    if denied := await _denied(api, mesh, [ClusterNeed.METERING]):
+        return NO_IMAGE_MESSAGE
+    if denied := await _describe_missing_rights(api, mesh, [ClusterNeed.METERING]):
         return denied
     if not mesh.helper_namespace:  # the run's own namespace does not exist yet
         return ""
-    trial = meter_pod({"name": "meshkit-chaos-trial"}, image=mesh.pause_helper.image, node="any", pod_uid="0")
-    return await _not_admitted(api, "the helper pod that measures limits", PODS.path(mesh.helper_namespace), trial)
+    trial = build_meter_pod({"name": "meshkit-chaos-trial"}, image=mesh.pause_helper.image, node="any", pod_uid="0")
+    return await _try_admission(api, "the helper pod that measures limits", PODS.path(mesh.helper_namespace), trial)
 
 
-async def _denied(api: KubeApi, mesh: KubernetesMesh, needs: Collection[ClusterNeed]) -> str:
+async def _describe_missing_rights(api: KubeApi, mesh: KubernetesSettings, needs: Collection[ClusterNeed]) -> str:
     """Return a message that lists the needed rights which the user lacks, or "" if there are none."""
     wanted = list(dict.fromkeys(right for need in needs for right in rights_for(need, mesh)))
-    allowed = await side_by_side(_may(api, right) for right in wanted)
+    allowed = await gather_all(_has_right(api, right) for right in wanted)
     denied = [right for right, may in zip(wanted, allowed, strict=True) if not may]
-    return f"this user may not {_in_words(denied)} (`meshkit-chaos env rbac` prints the roles)" if denied else ""
+    return f"this user may not {_format_rights(denied)} (`meshkit-chaos env rbac` prints the roles)" if denied else ""
 
 
-async def _not_admitted(api: KubeApi, what: str, path: str, trial: Object) -> str:
+async def _try_admission(api: KubeApi, label: str, path: str, trial: KubeObject) -> str:
     """Create an object with ``dryRun``, and return the reason why the cluster rejects it, or "" if it is admitted."""
     try:
         await api.create(path, trial, DRY_RUN)
-    except ApiRefusal as refusal:
-        return f"the cluster does not admit {what}: {refusal.said} ({refusal.hint})".removesuffix(" ()")
+    except ApiError as error:
+        return f"the cluster does not admit {label}: {error.said} ({error.hint})".removesuffix(" ()")
     return ""
 
 
-async def _may(api: KubeApi, right: AccessRight) -> bool:
+async def _has_right(api: KubeApi, right: AccessRight) -> bool:
     """Return whether the current user has a right, according to a SelfSubjectAccessReview."""
-    resource, _, below = right.resource.partition("/")
-    asked = {**right._asdict(), "resource": resource, "subresource": below}
-    review = await api.create(ACCESS_REVIEWS.path(), ACCESS_REVIEWS.new({}, spec={"resourceAttributes": asked}))
-    return bool(at(review, "status.allowed"))
+    resource, _, subresource = right.resource.partition("/")
+    attributes = {**right._asdict(), "resource": resource, "subresource": subresource}
+    review = await api.create(ACCESS_REVIEWS.path(), ACCESS_REVIEWS.new({}, spec={"resourceAttributes": attributes}))
+    return bool(dig(review, "status.allowed"))
 
 
-def _in_words(rights: Collection[AccessRight]) -> str:
+def _format_rights(rights: Collection[AccessRight]) -> str:
     verbs: dict[str, list[str]] = {}
     for right in rights:
         verbs.setdefault(right.resource + (f" in {right.namespace}" if right.namespace else ""), []).append(right.verb)
-    return ", ".join(f"{'/'.join(several)} {what}" for what, several in verbs.items())
+    return ", ".join(f"{'/'.join(names)} {resource}" for resource, names in verbs.items())
 
 
-async def mesh_lacks(api: KubeApi, mesh: KubernetesMesh, pods: WorkloadPods, needs: Collection[ClusterNeed]) -> list[str]:
+async def find_running_workload_problems(
+    api: KubeApi, mesh: KubernetesSettings, pods: WorkloadPods, needs: Collection[ClusterNeed]
+) -> list[str]:
     """Return the reasons why the needed faults cannot be injected into a workload that is already running."""
-    workload = await pods.workload()
+    workload = await pods.fetch_workload()
     if workload is None:
         return [pods.missing]
-    if reasons := list(workload_lacks(workload, mesh, needs, count=len(pods.members))):
+    if reasons := list(find_workload_spec_problems(workload, mesh, needs, count=len(pods.members))):
         return reasons
-    running = (await pods.look()).values()
+    running = (await pods.read_load()).values()
     for need, resource in ((ClusterNeed.CPU, "cpu"), (ClusterNeed.MEMORY, "memory")):
-        reasons += {f"{need.value}: {why}" for pod in running if need in needs and (why := cannot_limit(pod.spec, resource))}
-    return reasons + [why for trial in _trials(mesh, needs) if (why := await _not_admitted(api, *trial))]
+        reasons += {
+            f"{need.value}: {reason}"
+            for pod in running
+            if need in needs and (reason := explain_cannot_limit(pod.spec, resource))
+        }
+    return reasons + [reason for trial in _build_trial_objects(mesh, needs) if (reason := await _try_admission(api, *trial))]
 
 
-def _trials(mesh: KubernetesMesh, needs: Collection[ClusterNeed]) -> Iterator[tuple[str, str, Object]]:
+def _build_trial_objects(mesh: KubernetesSettings, needs: Collection[ClusterNeed]) -> Iterator[tuple[str, str, KubeObject]]:
     """Yield the description, API path and body of a harmless object for each needed fault, for a dry run.
 
     Webhooks and policies may reject what roles allow. These objects would affect no pod even if they were created.
     """
-    metadata, nobody = (
+    metadata, harmless = (
         {"name": "meshkit-chaos-trial"},
-        {"duration": "1s", **selecting(mesh.namespace, ["meshkit-chaos-nobody"])},
+        {"duration": "1s", **build_pod_selector(mesh.namespace, ["meshkit-chaos-nobody"])},
     )
     if ClusterNeed.CRASH in needs or ClusterNeed.HOLD in needs:
-        yield "a PodChaos", POD_CHAOS.path(mesh.namespace), POD_CHAOS.new(metadata, spec={"action": "pod-failure", **nobody})
+        yield "a PodChaos", POD_CHAOS.path(mesh.namespace), POD_CHAOS.new(metadata, spec={"action": "pod-failure", **harmless})
     if ClusterNeed.LINKS in needs:
-        cut = NETWORK_CHAOS.new(metadata, spec={"action": "partition", **nobody})
-        yield "a NetworkChaos", NETWORK_CHAOS.path(mesh.namespace), cut
+        partition = NETWORK_CHAOS.new(metadata, spec={"action": "partition", **harmless})
+        yield "a NetworkChaos", NETWORK_CHAOS.path(mesh.namespace), partition
     if ClusterNeed.PAUSE in needs and mesh.pause_helper is not None:
-        helper = helper_pod(metadata, image=mesh.pause_helper.image, node="any", container_id="0" * 64, seconds=0)
+        helper = build_pause_pod(metadata, image=mesh.pause_helper.image, node="any", container_id="0" * 64, seconds=0)
         yield "the helper pod that pauses members", PODS.path(mesh.helper_namespace), helper
 
 
-def workload_lacks(workload: Object, mesh: KubernetesMesh, needs: Collection[ClusterNeed], *, count: int) -> Iterator[str]:
+def find_workload_spec_problems(
+    workload: KubeObject, mesh: KubernetesSettings, needs: Collection[ClusterNeed], *, count: int
+) -> Iterator[str]:
     """Yield each way in which a workload differs from the environment file, or lets a fault reach beyond its pods."""
-    what = f"{mesh.workload_kind} {mesh.workload}"
-    if (replicas := at(workload, "spec.replicas", 1)) != count:
-        yield f"{what} has {replicas} replicas, but the blast radius was planned for {count}: check `count` under `members`"
-    if at(workload, "spec.ordinals.start"):
-        yield f"{what} does not number its pods from 0, which the member names require"
-    containers = [str(at(one, "name")) for one in at(workload, "spec.template.spec.containers", ())]
+    label = f"{mesh.workload_kind} {mesh.workload}"
+    if (replicas := dig(workload, "spec.replicas", 1)) != count:
+        yield f"{label} has {replicas} replicas, but the blast radius was planned for {count}: check `count` under `members`"
+    if dig(workload, "spec.ordinals.start"):
+        yield f"{label} does not number its pods from 0, which the member names require"
+    containers = [str(dig(one, "name")) for one in dig(workload, "spec.template.spec.containers", ())]
     if mesh.container and mesh.container not in containers:
-        yield f"{what} has no container {mesh.container}; it has {', '.join(containers)}"
-    if ClusterNeed.LINKS in needs and at(workload, "spec.template.spec.hostNetwork"):
-        yield f"the pods of {what} use the host network, so a network fault would affect the whole node"
-    if ClusterNeed.SCALING in needs and at(workload, "spec.persistentVolumeClaimRetentionPolicy.whenScaled") == "Delete":
-        yield f"{what} deletes a member's volume when it is scaled down: choose another `stop_by`"
+        yield f"{label} has no container {mesh.container}; it has {', '.join(containers)}"
+    if ClusterNeed.LINKS in needs and dig(workload, "spec.template.spec.hostNetwork"):
+        yield f"the pods of {label} use the host network, so a network fault would affect the whole node"
+    if ClusterNeed.SCALING in needs and dig(workload, "spec.persistentVolumeClaimRetentionPolicy.whenScaled") == "Delete":
+        yield f"{label} deletes a member's volume when it is scaled down: choose another `stop_by`"

@@ -14,7 +14,7 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import BinaryIO, Final
 
-from meshkit_chaos.environments.kinds.process.own_disk import has_disk, let_go_of_disks, make_disk
+from meshkit_chaos.environments.kinds.process.member_disk import has_disk, make_disk, unmount_disks
 from meshkit_chaos.errors import CannotRun
 
 Owner = tuple[int, int]
@@ -22,7 +22,7 @@ Owner = tuple[int, int]
 _MARK_FILE: Final = ".meshkit-chaos-marker"
 
 
-def make_data(data: Path, marker: str) -> None:
+def create_data_folder(data: Path, marker: str) -> None:
     """Create an environment's data directory with its marker file. Raises CannotRun on failure."""
     try:
         data.mkdir(mode=0o700)
@@ -44,18 +44,18 @@ def make_member_folder(folder: Path, files: Mapping[str, str], *, disk: int = 0,
         make_disk(folder, disk)
     else:
         folder.mkdir(mode=0o700)
-    _write(folder, files)
-    _hand_over(folder, owner)
+    _write_files(folder, files)
+    _change_owner(folder, owner)
 
 
-def renew_member_folder(folder: Path, files: Mapping[str, str], *, keep: str, owner: Owner | None = None) -> None:
+def reset_member_folder(folder: Path, files: Mapping[str, str], *, keep: str, owner: Owner | None = None) -> None:
     """Reset a member's directory to its initial files, keeping only the file named ``keep``. Raises OSError."""
     folder.mkdir(mode=0o700, exist_ok=True)
     for entry in list(folder.iterdir()):
         if entry.name != keep:
             shutil.rmtree(entry) if entry.is_dir() and not entry.is_symlink() else entry.unlink()
-    _write(folder, files)
-    _hand_over(folder, owner)
+    _write_files(folder, files)
+    _change_owner(folder, owner)
 
 
 def open_log(path: Path, *, owner: Owner | None = None) -> BinaryIO:
@@ -79,26 +79,26 @@ def open_log(path: Path, *, owner: Owner | None = None) -> BinaryIO:
     return os.fdopen(descriptor, "ab")
 
 
-def _hand_over(folder: Path, owner: Owner | None) -> None:
+def _change_owner(folder: Path, owner: Owner | None) -> None:
     """Give a directory tree to ``owner``, and let that user traverse the environment's directories above it."""
     if owner is None:
         return
-    for parent in _up_to_data(folder):
+    for parent in _environment_parents(folder):
         parent.chmod(0o711)
-    for place, _, names in os.walk(folder, topdown=False):
+    for directory, _, names in os.walk(folder, topdown=False):
         for name in names:
-            os.chown(Path(place) / name, *owner, follow_symlinks=False)
-        os.chown(place, *owner, follow_symlinks=False)
+            os.chown(Path(directory) / name, *owner, follow_symlinks=False)
+        os.chown(directory, *owner, follow_symlinks=False)
 
 
-def _up_to_data(folder: Path) -> tuple[Path, ...]:
+def _environment_parents(folder: Path) -> tuple[Path, ...]:
     """Return the ancestors of a member's directory, up to and including the environment's data directory."""
     above = folder.parents[:2]
     ours = next((number for number, parent in enumerate(above, start=1) if (parent / _MARK_FILE).is_file()), 0)
     return tuple(above[:ours])
 
 
-def _write(folder: Path, files: Mapping[str, str]) -> None:
+def _write_files(folder: Path, files: Mapping[str, str]) -> None:
     for name, text in files.items():
         path = folder / name
         path.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
@@ -106,13 +106,13 @@ def _write(folder: Path, files: Mapping[str, str]) -> None:
         path.write_text(text, encoding="utf-8")
 
 
-def remove_data(data: Path, marker: str) -> tuple[str, ...]:
+def remove_data_folder(data: Path, marker: str) -> tuple[str, ...]:
     """Remove an environment's data directory, its marker file last, and return a description of each leftover."""
     mark = data / _MARK_FILE
     try:
-        if data.is_symlink() or not _made(data, marker):
+        if data.is_symlink() or not _has_marker(data, marker):
             return (f"the data directory {data} does not have the marker {marker}",)
-        let_go_of_disks(data)
+        unmount_disks(data)
         for entry in list(data.iterdir()):
             if entry != mark:
                 shutil.rmtree(entry) if entry.is_dir() and not entry.is_symlink() else entry.unlink()
@@ -125,7 +125,7 @@ def remove_data(data: Path, marker: str) -> tuple[str, ...]:
     return ()
 
 
-def _made(data: Path, marker: str) -> bool:
+def _has_marker(data: Path, marker: str) -> bool:
     """Return whether a data directory was created with this marker.
 
     A directory with at most an empty marker file also counts, because an interrupted creation or removal leaves that.

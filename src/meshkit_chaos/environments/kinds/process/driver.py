@@ -7,20 +7,20 @@ from pathlib import Path
 from typing import Final
 
 from meshkit_chaos.environments.kinds.driver import Driver, EnvironmentRequest, StandingEnvironment
-from meshkit_chaos.environments.kinds.process.conditions import lacking_for
+from meshkit_chaos.environments.kinds.process.conditions import describe_unsupported_faults
 from meshkit_chaos.environments.kinds.process.environment import ProcessEnvironment
-from meshkit_chaos.environments.kinds.process.shared_memory import SharedMemory
-from meshkit_chaos.environments.logs import collect_logs
+from meshkit_chaos.environments.kinds.process.shared_memory import SharedMemoryTracker
+from meshkit_chaos.environments.member_logs import collect_logs
 from meshkit_chaos.environments.processes import DATA_PREFIX, find_marked, kill_all
 from meshkit_chaos.environments.protocol import Environment
 from meshkit_chaos.environments.state import EnvironmentState
 from meshkit_chaos.errors import CannotRun
 from meshkit_chaos.journal.events import LogCollected, ProblemNoted
-from meshkit_chaos.network.needs import refuse_where_impossible
+from meshkit_chaos.network.host_support import require_network_support
 from meshkit_chaos.plan import Plan
 from meshkit_chaos.scenario.environment import EnvironmentDescription
 
-_KILL_WITHIN_S: Final = 2.0
+_KILL_TIMEOUT_S: Final = 2.0
 
 
 class ProcessDriver(Driver):
@@ -31,57 +31,57 @@ class ProcessDriver(Driver):
 
     local = True
 
-    def planned(self, request: EnvironmentRequest) -> StandingEnvironment:
-        return ProcessEnvironment.planned(
+    def prepare_deployment(self, request: EnvironmentRequest) -> StandingEnvironment:
+        return ProcessEnvironment.prepare(
             request.folder,
             request.description,
             environment_id=request.id,
             marker=request.marker,
-            given=request.given,
+            overrides=request.variables,
             may_run=request.may_run,
         )
 
     def open(self, state: EnvironmentState, folder: Path) -> StandingEnvironment:
-        return ProcessEnvironment.of(state)
+        return ProcessEnvironment.from_state(state)
 
-    def halt(self, marker: str, *, data: str) -> None:
+    def kill_members(self, marker: str, *, data: str) -> None:
         if Path(data).name == f"{DATA_PREFIX}{marker}":
-            SharedMemory(Path(data)).note_mapped(process.pid for process in find_marked(marker))
-        kill_all(marker, within_s=_KILL_WITHIN_S)
+            SharedMemoryTracker(Path(data)).record_mapped(process.pid for process in find_marked(marker))
+        kill_all(marker, within_s=_KILL_TIMEOUT_S)
 
     async def sweep(self, description: EnvironmentDescription, *, marker: str, data: str) -> tuple[str, ...]:
         """Tear down a deployment without its state. The data directory is removed only if its name contains the marker."""
         if Path(data).name != f"{DATA_PREFIX}{marker}":
-            return tuple(f"process {one.pid} ({one.member}) is still running" for one in find_marked(marker))
+            return tuple(f"process {process.pid} ({process.member}) is still running" for process in find_marked(marker))
         environment = ProcessEnvironment(marker=marker, data=data, description=description)
-        left = await environment.teardown()
+        leftovers = await environment.teardown()
         await environment.close()
-        return left
+        return leftovers
 
     async def collect_logs(self, environment: StandingEnvironment, into: Path) -> list[LogCollected | ProblemNoted]:
         return collect_logs(environment.state, into, redactor=environment.secrets.redactor)
 
-    def refuse_impossible(self, description: EnvironmentDescription) -> None:
+    def require_deployable(self, description: EnvironmentDescription) -> None:
         if description.network is not None:
-            refuse_where_impossible(description.network)
+            require_network_support(description.network)
 
-    def obstacles(self, description: EnvironmentDescription) -> Iterator[str]:
+    def find_deployment_problems(self, description: EnvironmentDescription) -> Iterator[str]:
         """Yield why the isolated network is impossible here. Only netem is tested, as the backend that many kernels lack."""
         if description.network is not None and description.network.backend == "netem":
             try:
-                self.refuse_impossible(description)
+                self.require_deployable(description)
             except CannotRun as error:
                 yield f"the isolated network of {description.name} is not possible on this machine: {error.message}"
 
-    def lacking(self, plan: Plan) -> Iterable[str]:
-        return lacking_for(plan)
+    def find_unsupported_faults(self, plan: Plan) -> Iterable[str]:
+        return describe_unsupported_faults(plan)
 
-    def needs_own_client(self, description: EnvironmentDescription) -> bool:
+    def needs_environment_client(self, description: EnvironmentDescription) -> bool:
         """Return whether members have an isolated network, or run-issued certificates that this machine does not trust."""
         return description.network is not None or (description.certificates is not None and description.tls is None)
 
-    def pid_finder(self, environment: Environment) -> Callable[[], list[int]]:
-        return lambda: [one.pid for one in find_marked(environment.marker)]
+    def build_pid_finder(self, environment: Environment) -> Callable[[], list[int]]:
+        return lambda: [process.pid for process in find_marked(environment.marker)]
 
 
 DRIVER: Final = ProcessDriver()

@@ -15,17 +15,17 @@ from pathlib import Path
 from typing import Final
 
 from meshkit_chaos.environments import processes
-from meshkit_chaos.environments.kinds.process.launches import Launches
-from meshkit_chaos.environments.kinds.process.shared_memory import SharedMemory
-from meshkit_chaos.environments.kinds.process.stopping import ask_all, stop
-from meshkit_chaos.environments.processes import MarkedProcess, obeyed
+from meshkit_chaos.environments.kinds.process.graceful_stop import stop_gracefully, terminate_top_down
+from meshkit_chaos.environments.kinds.process.launch_records import LaunchRecords
+from meshkit_chaos.environments.kinds.process.shared_memory import SharedMemoryTracker
+from meshkit_chaos.environments.processes import MarkedProcess, signal_took_effect
 from meshkit_chaos.environments.secrets import Secrets
 from meshkit_chaos.environments.state import MemberSpec
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.slo import Duration
 
-_SIGNAL_WITHIN_S: Final = 2.0
-_PART_WITHIN_S: Final = 1.0
+_SIGNAL_TIMEOUT_S: Final = 2.0
+_TEARDOWN_GRACE_S: Final = 1.0
 """How long members get to exit by themselves at teardown, and release resources outside the data directory."""
 
 
@@ -38,7 +38,7 @@ class MemberProcesses:
     def __init__(self, *, marker: str, data: str, secrets: Secrets) -> None:
         self.specs: Mapping[str, MemberSpec] = {}
         self.spawned: dict[str, subprocess.Popen[bytes]] = {}
-        self.launches, self.shared_memory = Launches(Path(data)), SharedMemory(Path(data))
+        self.launches, self.shared_memory = LaunchRecords(Path(data)), SharedMemoryTracker(Path(data))
         self._marker, self._data, self._secrets = marker, data, secrets
         self._children: dict[int, subprocess.Popen[bytes]] = {}
 
@@ -47,13 +47,13 @@ class MemberProcesses:
         self._children[child.pid] = child
         if member:
             self.spawned[member] = child
-            self.launches.record(member, self._words(self.specs[member]), pid=child.pid)
+            self.launches.record(member, self._launch_argv(self.specs[member]), pid=child.pid)
 
-    def adopt(self, members: Iterable[str]) -> None:
+    def finish_launch(self, members: Iterable[str]) -> None:
         """Attribute the current processes of these newly started members to their launch records."""
         running = self.running()
         for member in members:
-            self.launches.adopt(member, running.get(member, ()))
+            self.launches.add_sessions(member, running.get(member, ()))
 
     def running(self) -> dict[str, tuple[MarkedProcess, ...]]:
         """Return each member's live processes, with the main process first."""
@@ -64,7 +64,7 @@ class MemberProcesses:
             found[process.member] = (*found.get(process.member, ()), process)
         return found
 
-    def ended(self, member: str) -> bool:
+    def has_exited(self, member: str) -> bool:
         """Return whether a member has no processes left.
 
         Our own child is polled too, because its environment and marker are unreadable just after exec.
@@ -72,42 +72,42 @@ class MemberProcesses:
         spawned = self.spawned.get(member)
         return (spawned is None or spawned.poll() is not None) and member not in self.running()
 
-    async def signal(self, member: str, number: signal.Signals) -> None:
+    async def signal(self, member: str, signum: signal.Signals) -> None:
         """Signal all processes of a member and wait until the signal has taken effect. Raises EnvironmentProblem."""
         waited = 0.0
         while True:
             found = self.running().get(member, ())
-            pending = [process for process in found if not obeyed(process, number)]
+            pending = [process for process in found if not signal_took_effect(process, signum)]
             if not pending:
                 if not found:
-                    self.refuse_hidden([member])
+                    self.require_inspectable([member])
                 return
-            if number == signal.SIGKILL and not waited:
-                self.shared_memory.note_mapped(process.pid for process in pending)
+            if signum == signal.SIGKILL and not waited:
+                self.shared_memory.record_mapped(process.pid for process in pending)
             for process in pending:
-                processes.send(process, number)
-            if waited > _SIGNAL_WITHIN_S:
-                raise EnvironmentProblem(f"member {member} did not react to {number.name} within {_SIGNAL_WITHIN_S} s")
+                processes.signal_process(process, signum)
+            if waited > _SIGNAL_TIMEOUT_S:
+                raise EnvironmentProblem(f"member {member} did not react to {signum.name} within {_SIGNAL_TIMEOUT_S} s")
             await asyncio.sleep(0.002)
             waited += 0.002
 
     async def stop(self, member: str, *, within: Duration) -> None:
         """Stop a member with SIGTERM and wait for it to exit. Raises EnvironmentProblem on timeout."""
-        await stop(member, lambda: self.running().get(member, ()), within=within)
-        self.refuse_hidden([member])
+        await stop_gracefully(member, lambda: self.running().get(member, ()), within=within)
+        self.require_inspectable([member])
 
     async def end(self, member: str, *, within: Duration) -> None:
         """Stop a member with SIGTERM, and kill it if it does not exit in time."""
         with contextlib.suppress(EnvironmentProblem):
-            await stop(member, lambda: self.running().get(member, ()), within=within)
+            await stop_gracefully(member, lambda: self.running().get(member, ()), within=within)
         await self.signal(member, signal.SIGKILL)
 
-    def refuse_hidden(self, names: Iterable[str]) -> None:
+    def require_inspectable(self, names: Iterable[str]) -> None:
         """Raise EnvironmentProblem if one of these members is running but its process cannot be inspected.
 
         Such a member could be neither observed nor found again after the runner dies.
         """
-        for process in self._hidden(names):
+        for process in self._find_hidden(names):
             raise EnvironmentProblem(
                 f"member {process.member} is running (pid {process.pid}), but this user cannot inspect its process, so the "
                 "tool can neither observe it nor find it for a rollback",
@@ -115,38 +115,38 @@ class MemberProcesses:
                 "capabilities",
             )
 
-    def end_all(self) -> tuple[str, ...]:
+    def terminate_all(self) -> tuple[str, ...]:
         """Stop the members gracefully, kill everything else with the marker, and return a description of each leftover."""
-        self.shared_memory.note_mapped(process.pid for process in self._of_members())
-        ask_all(self._of_members, within_s=_PART_WITHIN_S)
-        left = processes.kill_all(self._marker, within_s=_SIGNAL_WITHIN_S)
+        self.shared_memory.record_mapped(process.pid for process in self._list_member_processes())
+        terminate_top_down(self._list_member_processes, within_s=_TEARDOWN_GRACE_S)
+        left = processes.kill_all(self._marker, within_s=_SIGNAL_TIMEOUT_S)
         for child in self._children.values():
             with contextlib.suppress(subprocess.TimeoutExpired):
                 child.wait(timeout=0.2)
-        hidden = processes.kill_these(self._hidden(self.specs), within_s=_SIGNAL_WITHIN_S)
+        hidden = processes.kill_processes(self._find_hidden(self.specs), within_s=_SIGNAL_TIMEOUT_S)
         running = (f"process {process.pid} ({process.member}) is still running" for process in (*left, *hidden))
         return (*running, *self.shared_memory.remove_orphans())
 
-    def let_go(self) -> None:
+    def release_children(self) -> None:
         """Stop tracking child processes, which may outlive this process, so that ``Popen`` does not warn about them."""
         for child in self._children.values():
             child.poll()
             child.returncode = child.returncode if child.returncode is not None else 0
 
-    def _of_members(self) -> list[MarkedProcess]:
+    def _list_member_processes(self) -> list[MarkedProcess]:
         """Return the live processes of all members, without helpers such as the network switch."""
         return [process for name, found in self.running().items() if name in self.specs for process in found]
 
-    def _hidden(self, names: Iterable[str]) -> tuple[MarkedProcess, ...]:
+    def _find_hidden(self, names: Iterable[str]) -> tuple[MarkedProcess, ...]:
         """Return the running processes of these members that cannot be inspected."""
         specs = {name: self.specs[name] for name in names if name in self.specs}
         if not specs:
             return ()
         children = {child.pid: name for name, child in self.spawned.items() if name in specs and child.poll() is None}
-        words = {name: self._words(spec) for name, spec in specs.items()}
-        return processes.find_hidden(words, data=self._data, children=children)
+        argvs = {name: self._launch_argv(spec) for name, spec in specs.items()}
+        return processes.find_hidden(argvs, data=self._data, children=children)
 
-    def _words(self, spec: MemberSpec) -> tuple[str, ...]:
+    def _launch_argv(self, spec: MemberSpec) -> tuple[str, ...]:
         """Return the arguments that a member was started with, with secrets filled in if they are still available."""
         try:
             return tuple(self._secrets.reveal(text) for text in spec.argv)

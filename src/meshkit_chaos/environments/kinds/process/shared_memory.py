@@ -12,7 +12,7 @@ from collections.abc import Iterable
 from pathlib import Path
 from typing import Final
 
-from meshkit_chaos.environments.kinds.process.inspection import mappings, proc_text
+from meshkit_chaos.environments.kinds.process.procfs import read_memory_mappings, read_proc_text
 
 _POSIX: Final = Path("/dev/shm")  # noqa: S108  # where the C library keeps POSIX shared memory and semaphores
 _SYSTEM_V: Final = Path("/proc/sysvipc/shm")
@@ -23,7 +23,7 @@ _SEARCHES: Final = 2
 """An object is created before it is mapped, so the first search may come too early."""
 
 
-class SharedMemory:
+class SharedMemoryTracker:
     """A record of the shared memory objects that members use, kept in the environment's data directory.
 
     Objects are identified by their kind and their inode or id, as memory mappings show them.
@@ -34,30 +34,30 @@ class SharedMemory:
         self._seen: set[str] = set()
         self._searches = 0
 
-    def note_existing(self) -> None:
+    def record_existing(self) -> None:
         """Record the shared memory objects that exist before the first member starts. Without this, nothing is removed."""
-        self._seen = set(_existing())
+        self._seen = set(_list_objects())
         with contextlib.suppress(OSError):
             self._folder.mkdir(mode=0o700)
             (self._folder / _BEFORE).write_text(" ".join(self._seen), encoding="ascii")
 
-    def note_mapped(self, pids: Iterable[int]) -> None:
+    def record_mapped(self, pids: Iterable[int]) -> None:
         """Record the shared memory objects that these processes have mapped. Call this before killing them."""
         with contextlib.suppress(OSError):
-            for name in _mapped(pids):
+            for name in _mapped_objects(pids):
                 (self._folder / name).touch()
 
-    def note_new(self, pids: Iterable[int]) -> None:
+    def record_new(self, pids: Iterable[int]) -> None:
         """Record what these processes have mapped, but only if a new shared memory object has appeared.
 
         Call this regularly, because a member may also crash by itself.
         """
-        existing = _existing().keys()
+        existing = _list_objects().keys()
         self._searches = _SEARCHES if existing - self._seen else self._searches
         self._seen = set(existing)
         if self._searches:
             self._searches -= 1
-            self.note_mapped(pids)
+            self.record_mapped(pids)
 
     def remove_orphans(self) -> tuple[str, ...]:
         """Remove the shared memory that members left behind after they exited, and return a message for each failure."""
@@ -65,12 +65,14 @@ class SharedMemory:
             before = (self._folder / _BEFORE).read_text(encoding="ascii").split()
         except OSError:
             return ()
-        ours = {name: what for name, what in _existing().items() if name not in before and (self._folder / name).exists()}
-        in_use = _mapped(int(entry.name) for entry in Path("/proc").glob("[0-9]*")) if ours else set()
-        return tuple(problem for name, what in ours.items() if name not in in_use and (problem := _remove(what)))
+        ours = {
+            name: target for name, target in _list_objects().items() if name not in before and (self._folder / name).exists()
+        }
+        in_use = _mapped_objects(int(entry.name) for entry in Path("/proc").glob("[0-9]*")) if ours else set()
+        return tuple(problem for name, target in ours.items() if name not in in_use and (problem := _remove_object(target)))
 
 
-def _existing() -> dict[str, Path | int]:
+def _list_objects() -> dict[str, Path | int]:
     """Return all shared memory objects by name: the path of each POSIX object and the id of each System V segment."""
     found: dict[str, Path | int] = {}
     with contextlib.suppress(OSError), os.scandir(_POSIX) as entries:
@@ -81,21 +83,23 @@ def _existing() -> dict[str, Path | int]:
     return found
 
 
-def _mapped(pids: Iterable[int]) -> set[str]:
+def _mapped_objects(pids: Iterable[int]) -> set[str]:
     """Return the names of the shared memory objects that these processes have mapped."""
     kinds = {f"{_POSIX}/": "posix", "/SYSV": "sysv"}
-    sharing = (pid for pid in pids if any(prefix in proc_text(pid, "maps") for prefix in kinds))
-    regions = (region for pid in sharing for region in mappings(pid))
-    return {f"{kind}-{one.inode}" for one in regions for prefix, kind in kinds.items() if one.path.startswith(prefix)}
+    sharing = (pid for pid in pids if any(prefix in read_proc_text(pid, "maps") for prefix in kinds))
+    regions = (region for pid in sharing for region in read_memory_mappings(pid))
+    return {
+        f"{kind}-{mapping.inode}" for mapping in regions for prefix, kind in kinds.items() if mapping.path.startswith(prefix)
+    }
 
 
-def _remove(what: Path | int) -> str:
+def _remove_object(target: Path | int) -> str:
     """Remove a POSIX shared memory file or a System V segment. Returns an error message, or an empty string."""
-    if isinstance(what, int):
-        failed = ctypes.CDLL(None, use_errno=True).shmctl(what, _IPC_RMID, None) != 0
-        return f"the shared memory segment {what} cannot be removed: {os.strerror(ctypes.get_errno())}" if failed else ""
+    if isinstance(target, int):
+        failed = ctypes.CDLL(None, use_errno=True).shmctl(target, _IPC_RMID, None) != 0
+        return f"the shared memory segment {target} cannot be removed: {os.strerror(ctypes.get_errno())}" if failed else ""
     try:
-        what.unlink(missing_ok=True)
+        target.unlink(missing_ok=True)
     except OSError as error:
-        return f"the shared memory {what} cannot be removed: {error.strerror}"
+        return f"the shared memory {target} cannot be removed: {error.strerror}"
     return ""

@@ -14,12 +14,12 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
+from meshkit_chaos.environments.install_hints import user_install_hint
 from meshkit_chaos.environments.kinds.process.data_folder import Owner
-from meshkit_chaos.environments.packages import how_to_bring
 from meshkit_chaos.errors import CannotRun
 from meshkit_chaos.scenario.environment import EnvironmentDescription
 
-_NEEDED: Final = {0: "CAP_CHOWN", 5: "CAP_KILL", 6: "CAP_SETGID", 7: "CAP_SETUID"}
+_REQUIRED_CAPABILITIES: Final = {0: "CAP_CHOWN", 5: "CAP_KILL", 6: "CAP_SETGID", 7: "CAP_SETUID"}
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -48,20 +48,20 @@ class Account:
         return f"{self.uid}:{self.gid}:{','.join(map(str, self.groups))}"
 
 
-def account_of(name: str) -> Account:
+def look_up_account(name: str) -> Account:
     """Return the system user with this name. Raises CannotRun if there is none."""
     try:
         found = pwd.getpwnam(name)
     except KeyError:
-        hint = f"{how_to_bring(name)}, or set `user` to another account"
+        hint = f"{user_install_hint(name)}, or set `user` to another account"
         raise CannotRun(f"there is no user {name!r} on this machine", hint=hint) from None
     groups = tuple(os.getgrouplist(found.pw_name, found.pw_gid))
     return Account(name=found.pw_name, uid=found.pw_uid, gid=found.pw_gid, groups=groups, home=found.pw_dir)
 
 
-def other_account(name: str) -> Account | None:
+def account_to_switch_to(name: str) -> Account | None:
     """Return the account that a member with this user name must be started as, or None if no switch is needed."""
-    account = account_of(name) if name and (os.geteuid() == 0 or _is_root(name)) else None
+    account = look_up_account(name) if name and (os.geteuid() == 0 or _is_root(name)) else None
     return None if account is None or account.uid == os.geteuid() else account
 
 
@@ -69,24 +69,24 @@ def _is_root(name: str) -> bool:
     return any(found.pw_name == name and found.pw_uid == 0 for found in pwd.getpwall())
 
 
-def refuse_users(names: Iterable[str], *, data: Path) -> None:
+def require_usable_accounts(names: Iterable[str], *, data: Path) -> None:
     """Raise CannotRun if this process cannot switch to one of these users, or a user cannot reach ``data``."""
     for name in dict.fromkeys(names):
-        account = other_account(name)
+        account = account_to_switch_to(name)
         if account is None:
             continue
-        if lack := lacking_to_switch():
+        if reason := user_switch_unavailable_reason():
             hint = f"run as root, or as that user: sudo -H -u {name} meshkit-chaos …"
-            raise CannotRun(f"members cannot be started as user {name!r}: {lack}", hint=hint)
-        if closed := _closed_to(account, data):
+            raise CannotRun(f"members cannot be started as user {name!r}: {reason}", hint=hint)
+        if blocked := _first_blocked_directory(account, data):
             hint = "choose a directory that all users can access: TMPDIR=/path"
-            raise CannotRun(f"user {name!r} cannot reach its data in {data}, because it has no access to {closed}", hint=hint)
+            raise CannotRun(f"user {name!r} cannot reach its data in {data}, because it has no access to {blocked}", hint=hint)
 
 
-def others_in(description: EnvironmentDescription) -> frozenset[str]:
+def members_with_other_user(description: EnvironmentDescription) -> frozenset[str]:
     """Return the members that run as a different user, as far as that is known before variables are filled in."""
     ours = {""} | {found.pw_name for found in pwd.getpwall() if found.pw_uid == os.geteuid()}
-    others = {one.name: one.user for one in description.everyone if one.user not in ours}
+    others = {entry.name: entry.user for entry in description.all_programs if entry.user not in ours}
     return frozenset(name for name, user in others.items() if os.geteuid() == 0 or _is_root(user))
 
 
@@ -97,34 +97,34 @@ def has_capability(number: int) -> bool:
     return bool(held >> number & 1)
 
 
-def lacking_to_switch() -> str:
+def user_switch_unavailable_reason() -> str:
     """Return why this process cannot start programs as another user, or an empty string if it can."""
     if os.geteuid() != 0:
         return f"meshkit-chaos runs as user {os.geteuid()}, and only root can switch users"
-    missing = [name for number, name in _NEEDED.items() if not has_capability(number)]
+    missing = [name for number, name in _REQUIRED_CAPABILITIES.items() if not has_capability(number)]
     return f"root lacks {', '.join(missing)} here" if missing else ""
 
 
-def barred(account: Account, program: Path) -> str:
+def access_hint(account: Account, program: Path) -> str:
     """Return a hint that names the directory that keeps a user from a program, or an empty string if none does."""
-    closed = _closed_to(account, program)
-    said = (
-        f"user {account.name!r} has no access to {closed}: move the program to a directory that all users can access, or set "
+    blocked = _first_blocked_directory(account, program)
+    hint = (
+        f"user {account.name!r} has no access to {blocked}: move the program to a directory that all users can access, or set "
         "`user: root` for this member"
     )
-    return said if closed is not None else ""
+    return hint if blocked is not None else ""
 
 
-def reaches(account: Account | None, file: str) -> bool:
+def can_reach_path(account: Account | None, file: str) -> bool:
     """Return whether a user can traverse all directories above a file. Always true without an account."""
-    return account is None or _closed_to(account, Path(file)) is None
+    return account is None or _first_blocked_directory(account, Path(file)) is None
 
 
-def _closed_to(account: Account, folder: Path) -> Path | None:
+def _first_blocked_directory(account: Account, folder: Path) -> Path | None:
     """Return the first ancestor of a path that the user may not traverse, or None. The path itself is not checked."""
     for parent in reversed(folder.absolute().parents):
         found = parent.stat()
-        mine = 0o100 if found.st_uid == account.uid else 0o010 if found.st_gid in account.groups else 0o001
-        if not found.st_mode & mine:
+        execute_bit = 0o100 if found.st_uid == account.uid else 0o010 if found.st_gid in account.groups else 0o001
+        if not found.st_mode & execute_bit:
             return parent
     return None

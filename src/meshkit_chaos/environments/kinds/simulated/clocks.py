@@ -14,17 +14,17 @@ from meshkit_chaos.faults import Impose, Lift, MovedClock
 class SimulatedClock:
     """The clock of a simulated member, with the shifts applied to it by layer and when each began, in simulated ns."""
 
-    moved: dict[str, tuple[MovedClock, int]] = field(default_factory=dict)
+    shifts: dict[str, tuple[MovedClock, int]] = field(default_factory=dict)
 
     def at(self, now: int) -> int:
         """Return the time that this clock shows at the simulated time ``now``."""
-        return now + sum(round(one.ahead * 10**9 + one.gains * (now - since)) for one, since in self.moved.values())
+        return now + sum(round(shift.ahead * 10**9 + shift.gains * (now - since)) for shift, since in self.shifts.values())
 
     def change(self, call: Impose | Lift, now: int) -> int:
         """Impose or lift a clock shift, and return by how many ns the clock jumps. Repeating a layer changes nothing."""
         before = self.at(now)
         if isinstance(call, Lift):
-            self.moved.pop(call.layer, None)
-        elif isinstance(call.condition, MovedClock) and self.moved.get(call.layer, (None, 0))[0] != call.condition:
-            self.moved[call.layer] = (call.condition, now)
+            self.shifts.pop(call.layer, None)
+        elif isinstance(call.condition, MovedClock) and self.shifts.get(call.layer, (None, 0))[0] != call.condition:
+            self.shifts[call.layer] = (call.condition, now)
         return self.at(now) - before

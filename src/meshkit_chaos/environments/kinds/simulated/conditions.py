@@ -27,17 +27,20 @@ from meshkit_chaos.faults import (
 from meshkit_chaos.faults.figures import Figure
 from meshkit_chaos.scenario.environment import NamedLeverDescription
 
-_WORK_S: Final = 0.005
-_WRITES: Final = 4096
-_ROOM: Final = 2**20
+_CPU_PER_REQUEST_S: Final = 0.005
+_BYTES_PER_WRITE: Final = 4096
+_MIN_FREE_BYTES: Final = 2**20
 
 
-def readings(under: Mapping[str, Condition]) -> dict[str, Reading]:
+def simulated_readings(conditions: Mapping[str, Condition]) -> dict[str, Reading]:
     """Return the simulated measurements of a member's conditions, by layer."""
-    return {layer: Reading.of(condition_name(one), figures(one)) for layer, one in sorted(under.items())}
+    return {
+        layer: Reading.of(condition_name(condition), simulated_figures(condition))
+        for layer, condition in sorted(conditions.items())
+    }
 
 
-def figures(condition: Condition) -> Mapping[Figure, float]:
+def simulated_figures(condition: Condition) -> Mapping[Figure, float]:
     """Return the measurements that a real condition handler would report for this condition."""
     match condition:
         case CpuLimit(share=share):
@@ -79,39 +82,42 @@ def figures(condition: Condition) -> Mapping[Figure, float]:
             return {}
 
 
-def answers_after(under: Iterable[Condition]) -> float:
+def request_delay_s(conditions: Iterable[Condition]) -> float:
     """Return the extra seconds that a simulated member needs per request because of CPU limits."""
-    share = min((one.share for one in under if isinstance(one, CpuLimit)), default=1.0)
-    return _WORK_S * (1 / share - 1)
+    share = min((condition.share for condition in conditions if isinstance(condition, CpuLimit)), default=1.0)
+    return _CPU_PER_REQUEST_S * (1 / share - 1)
 
 
-def writes_after(under: Iterable[Condition]) -> float:
+def write_delay_s(conditions: Iterable[Condition]) -> float:
     """Return the extra seconds that a simulated leader needs per write because of I/O limits."""
-    limits = [one for one in under if isinstance(one, IoLimit)]
-    slowest = (max(_WRITES / one.size if one.size else 0, 1 / one.operations if one.operations else 0) for one in limits)
+    limits = [limit for limit in conditions if isinstance(limit, IoLimit)]
+    slowest = (
+        max(_BYTES_PER_WRITE / limit.size if limit.size else 0, 1 / limit.operations if limit.operations else 0)
+        for limit in limits
+    )
     return max(slowest, default=0.0)
 
 
-def kills(condition: Condition) -> bool:
+def is_fatal(condition: Condition) -> bool:
     """Return whether a condition kills a simulated member immediately."""
     match condition:
         case MemoryLimit(more=more, growth=growth):
-            return not growth and more < _ROOM
+            return not growth and more < _MIN_FREE_BYTES
         case DiskFill(left=left):
-            return left < _ROOM
+            return left < _MIN_FREE_BYTES
         case _:
             return False
 
 
-def can_write(under: Iterable[Condition]) -> bool:
+def can_write(conditions: Iterable[Condition]) -> bool:
     """Return whether a member has enough disk space for its log, without which it cannot take part in the cluster."""
-    return all(one.left >= _ROOM for one in under if isinstance(one, DiskFill))
+    return all(condition.left >= _MIN_FREE_BYTES for condition in conditions if isinstance(condition, DiskFill))
 
 
-Felt = Literal["nothing", "unavailable", "restarted", "killed", "new-leader"]
+Effect = Literal["nothing", "unavailable", "restarted", "killed", "new-leader"]
 
 
-def felt(condition: Condition, levers: Mapping[str, NamedLeverDescription]) -> Felt:
+def felt(condition: Condition, levers: Mapping[str, NamedLeverDescription]) -> Effect:
     """Return the effect that a condition has on a simulated member.
 
     Named ``levers`` declare their own effect. A killed child process is restarted by its supervisor.
@@ -121,7 +127,7 @@ def felt(condition: Condition, levers: Mapping[str, NamedLeverDescription]) -> F
             return "unavailable"
         case ProcessHit():
             return "restarted"
-        case MemoryLimit() | DiskFill() if kills(condition):
+        case MemoryLimit() | DiskFill() if is_fatal(condition):
             return "killed"
         case NamedLever(name=name) if name in levers:
             return levers[name].simulated

@@ -14,8 +14,8 @@ from meshkit_chaos.scenario.environment import EnvironmentDescription
 class SimulatedDriver(Driver):
     watched = False
 
-    def in_virtual_time(self, request: EnvironmentRequest, clock: Clock) -> Environment:
-        return SimulatedEnvironment(request.description, clock, marker=request.marker, given=request.given)
+    def create_simulation(self, request: EnvironmentRequest, clock: Clock) -> Environment:
+        return SimulatedEnvironment(request.description, clock, marker=request.marker, overrides=request.variables)
 
     async def sweep(self, description: EnvironmentDescription, *, marker: str, data: str) -> tuple[str, ...]:
         return ()

@@ -16,14 +16,14 @@ import httpx2
 
 from meshkit_chaos.clock import Clock
 from meshkit_chaos.environments.checks import run_check
-from meshkit_chaos.environments.kinds.simulated.answers import PUT, answered
-from meshkit_chaos.environments.kinds.simulated.certificates import refused
-from meshkit_chaos.environments.kinds.simulated.conditions import answers_after, readings, writes_after
-from meshkit_chaos.environments.kinds.simulated.handing import HandingClient
+from meshkit_chaos.environments.kinds.simulated.certificates import certificate_failure
+from meshkit_chaos.environments.kinds.simulated.cluster_model import Mesh, SimulatedMember
+from meshkit_chaos.environments.kinds.simulated.conditions import request_delay_s, simulated_readings, write_delay_s
+from meshkit_chaos.environments.kinds.simulated.http_client import SimulatedHttpClient
+from meshkit_chaos.environments.kinds.simulated.http_responses import PUT_PATH, build_response
 from meshkit_chaos.environments.kinds.simulated.lease import SimulatedLease
-from meshkit_chaos.environments.kinds.simulated.links import port_asked
-from meshkit_chaos.environments.kinds.simulated.mesh import Mesh, SimulatedMember
-from meshkit_chaos.environments.secrets import reference
+from meshkit_chaos.environments.kinds.simulated.links import check_port_name
+from meshkit_chaos.environments.secrets import secret_reference
 from meshkit_chaos.environments.templates import render, render_check
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.faults import (
@@ -41,15 +41,15 @@ from meshkit_chaos.faults import (
     Unshape,
     lever_name,
 )
-from meshkit_chaos.journal.binaries import SIMULATED
+from meshkit_chaos.journal.binary_facts import SIMULATED
 from meshkit_chaos.journal.events import MemberUp
 from meshkit_chaos.plan import Capabilities
 from meshkit_chaos.scenario.certificates import certificate_templates
 from meshkit_chaos.scenario.environment import EnvironmentDescription, SimulatedMesh
-from meshkit_chaos.scenario.reachable import places_of
+from meshkit_chaos.scenario.lint.reachable_thresholds import address_templates
 from meshkit_chaos.slo import Check, CheckResult, CommandCheck, Duration, TcpCheck
 
-_ANSWER_S: Final = 0.001
+_RESPONSE_TIME_S: Final = 0.001
 _REQUEST_TIMEOUT_S: Final = 5.0
 
 
@@ -66,7 +66,7 @@ class SimulatedEnvironment:
         clock: Clock,
         *,
         marker: str,
-        given: Mapping[str, str] | None = None,
+        overrides: Mapping[str, str] | None = None,
         misbehaviour: Mapping[LeverName, Misbehaviour] | None = None,
     ) -> None:
         self.marker = marker
@@ -84,20 +84,25 @@ class SimulatedEnvironment:
             lease=SimulatedLease(behaviour.lease) if behaviour.lease is not None else None,
             levers=description.named_levers,
             services={
-                name: SimulatedMember(name, number) for number, name in enumerate(description.services, start=len(names) + 1)
+                name: SimulatedMember(name, number)
+                for number, name in enumerate(description.dependency_names, start=len(names) + 1)
             },
         )
-        self._values = {member.name: self._values_of(member.name, member.ports, given or {}) for member in description.members}
-        self._client = HandingClient(self.answer)
+        self._values = {
+            member.name: self._template_values(member.name, member.ports, overrides or {}) for member in description.members
+        }
+        self._client = SimulatedHttpClient(self.answer)
 
-    def _values_of(self, name: str, ports: tuple[str, ...], given: Mapping[str, str]) -> dict[str, str]:
-        variables = {f"var.{key}": text for key, text in {**self._description.vars, **given}.items()}
-        variables |= {f"secret.{key}": reference(key) for key in self._description.secrets}  # the real values are never needed
+    def _template_values(self, name: str, ports: tuple[str, ...], overrides: Mapping[str, str]) -> dict[str, str]:
+        variables = {f"var.{key}": text for key, text in {**self._description.vars, **overrides}.items()}
+        variables |= {
+            f"secret.{key}": secret_reference(key) for key in self._description.secrets
+        }  # the real values are never needed
         own = {"member.name": name, "member.index": str(self.mesh.members[name].number)}
         own |= certificate_templates(self._description.certificates, "/nowhere")
         numbers = {f"member.port.{port}": str(2379 + index) for index, port in enumerate(ports)}
         for other in self._description.others:
-            variables |= places_of(other, other.name, dict(zip(other.ports, map(str, count(2379)), strict=False)))
+            variables |= address_templates(other, other.name, dict(zip(other.ports, map(str, count(2379)), strict=False)))
         return {**variables, **own, **numbers, "member.host": name, "member.dir": "/nowhere", "environment.dir": "/nowhere"}
 
     def capabilities(self) -> Capabilities:
@@ -140,26 +145,33 @@ class SimulatedEnvironment:
         """Return the state of every simulated member and client. Clients are always up; only their links can be shaped."""
         now = self._clock.monotonic_ns()
         clients = {
-            name: MemberState(up=True, paused=False, layers=self.mesh.links.in_force(name, now), counts=self._counts(name, now))
+            name: MemberState(
+                up=True, paused=False, layers=self.mesh.links.layer_counts(name, now), counts=self._packet_counts(name, now)
+            )
             for name in self._clients
         }
-        return {name: self._observed(member) for name, member in self.mesh.everyone.items()} | clients
+        return {name: self._member_state(member) for name, member in self.mesh.everyone.items()} | clients
 
-    def _counts(self, name: str, now: int) -> dict[str, PacketCounts]:
+    def _packet_counts(self, name: str, now: int) -> dict[str, PacketCounts]:
         """Return the simulated packet counts of each network fault layer on a member's outgoing links."""
         return self.mesh.links.counts(name, now, self._is_up)
 
     def _is_up(self, name: str) -> bool:
         return name in self._clients or (name in (everyone := self.mesh.everyone) and everyone[name].up)
 
-    def _observed(self, member: SimulatedMember) -> MemberState:
+    def _member_state(self, member: SimulatedMember) -> MemberState:
         now = self._clock.monotonic_ns()
-        layers = self.mesh.links.in_force(member.name, now)
-        counts = self._counts(member.name, now)
+        layers = self.mesh.links.layer_counts(member.name, now)
+        counts = self._packet_counts(member.name, now)
         membership: Membership = "" if member.name in self.mesh.services else "in" if member.listed else "out"
         if not member.up:
             return MemberState(
-                up=False, paused=False, layers=layers, counts=counts, membership=membership, conditions=readings(member.under)
+                up=False,
+                paused=False,
+                layers=layers,
+                counts=counts,
+                membership=membership,
+                conditions=simulated_readings(member.conditions),
             )
         return MemberState(
             up=True,
@@ -170,7 +182,7 @@ class SimulatedEnvironment:
             layers=layers,
             counts=counts,
             membership=membership,
-            conditions=readings(member.under),
+            conditions=simulated_readings(member.conditions),
         )
 
     async def holders(self, role: str) -> frozenset[str]:
@@ -178,14 +190,14 @@ class SimulatedEnvironment:
         if check is None:
             raise EnvironmentProblem(f"environment {self._description.name} has no role {role!r}")
         names = list(self.mesh.members)
-        results = await asyncio.gather(*(self._ask(name, check, Duration(500 * 10**6)) for name in names))
+        results = await asyncio.gather(*(self._run_check(name, check, Duration(500 * 10**6)) for name in names))
         return frozenset(name for name, result in zip(names, results, strict=True) if result.ok)
 
     async def check(self, member: str, check: Check, timeout: Duration) -> CheckResult:  # noqa: ASYNC109  # part of the check
         """Run a check against a simulated member, as a client that opens a new connection would."""
-        return refused(check, self.mesh.members[member].under) or await self._ask(member, check, timeout)
+        return certificate_failure(check, self.mesh.members[member].conditions) or await self._run_check(member, check, timeout)
 
-    async def _ask(self, member: str, check: Check, timeout: Duration) -> CheckResult:  # noqa: ASYNC109  # part of the check
+    async def _run_check(self, member: str, check: Check, timeout: Duration) -> CheckResult:  # noqa: ASYNC109  # part of the check
         """Run a check against a simulated member, ignoring certificate faults.
 
         Only HTTP checks and plain TCP connects are supported. Commands are never run.
@@ -200,14 +212,14 @@ class SimulatedEnvironment:
 
     async def check_as(self, client: str, member: str, check: Check, timeout: Duration) -> CheckResult:  # noqa: ASYNC109  # as above
         """Run a check from a client's location. It times out if the link to the member drops all packets."""
-        if not self._reaches(client, member, check):
+        if not self._can_reach(client, member, check):
             await asyncio.sleep(timeout.seconds)
             return CheckResult(False, f"no response within {timeout}")
         return await self.check(member, check, timeout)
 
-    def _reaches(self, client: str, member: str, check: Check) -> bool:
+    def _can_reach(self, client: str, member: str, check: Check) -> bool:
         """Return whether packets pass between a client and the port of a member that a check uses."""
-        return self.mesh.links.reach(client, member, self._clock.monotonic_ns(), port=port_asked(check))
+        return self.mesh.links.are_connected(client, member, self._clock.monotonic_ns(), port=check_port_name(check))
 
     def scrape_targets(self) -> dict[str, str]:
         metrics = self._description.metrics
@@ -230,10 +242,10 @@ class SimulatedEnvironment:
         if member is None or not member.up:
             raise httpx2.ConnectError("connection refused")
         await member.thawed.wait()
-        await asyncio.sleep(_ANSWER_S + answers_after(member.under.values()))
-        if path == PUT and self.mesh.leader is not None:
-            await asyncio.sleep(writes_after(self.mesh.members[self.mesh.leader].under.values()))
+        await asyncio.sleep(_RESPONSE_TIME_S + request_delay_s(member.conditions.values()))
+        if path == PUT_PATH and self.mesh.leader is not None:
+            await asyncio.sleep(write_delay_s(self.mesh.members[self.mesh.leader].conditions.values()))
         self.mesh.advance(self._clock.monotonic_ns())
-        if path == PUT and not self.mesh.serves:
+        if path == PUT_PATH and not self.mesh.accepts_writes:
             await asyncio.sleep(_REQUEST_TIMEOUT_S)  # a write without a leader waits for one
-        return answered(self.mesh, member, path)
+        return build_response(self.mesh, member, path)

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from meshkit_chaos.scenario.environment import LeaseTerms
+from meshkit_chaos.scenario.environment import LeaderLease
 
 
 @dataclass(slots=True)
@@ -18,9 +18,9 @@ class SimulatedLease:
     renew it at the last update.
     """
 
-    terms: LeaseTerms
+    terms: LeaderLease
     since: int | None = None
-    away: bool = False
+    unreachable: bool = False
 
     def take(self, now: int) -> None:
         self.since = now
@@ -29,14 +29,14 @@ class SimulatedLease:
         """Release the lease, as a graceful stop does, so that the next leader need not wait."""
         self.since = None
 
-    def lead(self, now: int, *, late: bool, reached: bool) -> None:
+    def update(self, now: int, *, late: bool, can_renew: bool) -> None:
         """Update the lease for a holder that leads at ``now``, renewing it if it can. ``late`` is passed to ``renew``."""
-        if reached:
-            self.renew(now, late=late or self.away)
-        self.away = not reached
+        if can_renew:
+            self.renew(now, late=late or self.unreachable)
+        self.unreachable = not can_renew
 
-    def lasts(self, now: int) -> bool:
-        return now < self.ends()
+    def is_valid(self, now: int) -> bool:
+        return now < self.expires_at()
 
     def renew(self, now: int, *, late: bool) -> None:
         """Apply the renewals that are due by ``now``.
@@ -48,6 +48,6 @@ class SimulatedLease:
         elif now >= self.since + self.terms.renewed.ns:
             self.since = now if late else now - (now - self.since) % self.terms.renewed.ns
 
-    def ends(self) -> int:
+    def expires_at(self) -> int:
         """Return the time from which another member may lead."""
         return self.since + self.terms.lasting.ns if self.since is not None else 0

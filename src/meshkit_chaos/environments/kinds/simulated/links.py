@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from meshkit_chaos.faults import LinkPolicy, PacketCounts, Shape, Unshape
-from meshkit_chaos.scenario.templates import references
+from meshkit_chaos.scenario.templates import template_references
 from meshkit_chaos.slo import Check, HttpCheck, TcpCheck
 
 _PACKET_EVERY_NS: Final = 10 * 10**6
@@ -28,7 +28,7 @@ class _Layer:
     since: int
     until: int
 
-    def holds(self, now: int) -> bool:
+    def is_active(self, now: int) -> bool:
         return now < self.until
 
 
@@ -43,46 +43,55 @@ class SimulatedLinks:
         if isinstance(call, Unshape):
             self.layers.pop((call.member, call.layer), None)
             return
-        there = self.layers.get((call.member, call.layer))
-        since = there.since if there is not None and there.call == call and there.holds(now) else now
+        existing = self.layers.get((call.member, call.layer))
+        since = existing.since if existing is not None and existing.call == call and existing.is_active(now) else now
         self.layers[call.member, call.layer] = _Layer(call, since, now + call.lasting.ns)
 
-    def in_force(self, member: str, now: int) -> tuple[str, ...]:
+    def layer_counts(self, member: str, now: int) -> tuple[str, ...]:
         """Return the names of the layers that are active on a member's outgoing links."""
-        return tuple(sorted(name for (of, name), layer in self.layers.items() if of == member and layer.holds(now)))
+        return tuple(sorted(name for (sender, name), layer in self.layers.items() if sender == member and layer.is_active(now)))
 
-    def reach(self, one: str, other: str, now: int, *, port: str = PEER_PORT) -> bool:
+    def are_connected(self, first: str, second: str, now: int, *, port: str = PEER_PORT) -> bool:
         """Return whether packets pass in both directions between two members on the named port."""
-        return one == other or not self.layers or not (self._cut(one, other, port, now) or self._cut(other, one, port, now))
+        return (
+            first == second
+            or not self.layers
+            or not (self._is_cut(first, second, port, now) or self._is_cut(second, first, port, now))
+        )
 
-    def _cut(self, sender: str, receiver: str, port: str, now: int) -> bool:
+    def _is_cut(self, sender: str, receiver: str, port: str, now: int) -> bool:
         """Return whether an active layer drops all packets from ``sender`` to ``receiver`` on the named port."""
         return any(
-            of == sender and receiver in layer.call.towards and _stops_all(layer.call.policy, port) and layer.holds(now)
-            for (of, _), layer in self.layers.items()
+            owner == sender
+            and receiver in layer.call.towards
+            and _drops_everything(layer.call.policy, port)
+            and layer.is_active(now)
+            for (owner, _), layer in self.layers.items()
         )
 
     def counts(self, member: str, now: int, is_up: Callable[[str], bool]) -> dict[str, PacketCounts]:
         """Return the packet counts of a member's active layers, assuming steady traffic to each peer that is up."""
         return {
-            name: _counted(layer.call.policy, (now - layer.since) // _PACKET_EVERY_NS * sum(map(is_up, layer.call.towards)))
-            for name in self.in_force(member, now)
+            name: _expected_counts(
+                layer.call.policy, (now - layer.since) // _PACKET_EVERY_NS * sum(map(is_up, layer.call.towards))
+            )
+            for name in self.layer_counts(member, now)
             for layer in (self.layers[member, name],)
         }
 
 
-def port_asked(check: Check) -> str:
+def check_port_name(check: Check) -> str:
     """Return the name of the member port that a check connects to, or an empty string if it names none."""
     address = check.url if isinstance(check, HttpCheck) else check.address if isinstance(check, TcpCheck) else ""
-    return next((name.removeprefix(_PORT) for name in references(address) if name.startswith(_PORT)), "")
+    return next((name.removeprefix(_PORT) for name in template_references(address) if name.startswith(_PORT)), "")
 
 
-def _stops_all(policy: LinkPolicy, port: str) -> bool:
+def _drops_everything(policy: LinkPolicy, port: str) -> bool:
     """Return whether a link policy drops all traffic on a port. All simulated traffic is TCP."""
     return (policy.only in {"all", "tcp"} or policy.port == port) and (policy.cut or policy.loss.value == 1)
 
 
-def _counted(policy: LinkPolicy, seen: int) -> PacketCounts:
+def _expected_counts(policy: LinkPolicy, seen: int) -> PacketCounts:
     """Return the packet counts that result if a link policy is applied to ``seen`` packets."""
     dropped = seen if policy.cut else round(seen * policy.loss.value)
     passed = seen - dropped

@@ -9,7 +9,7 @@ Revision ID: 0004
 import sqlalchemy as sa
 from alembic import op
 
-from meshkit_chaos.history.noting import note_changes
+from meshkit_chaos.history.change_triggers import create_change_triggers
 
 revision = "0004"
 down_revision = "0003"
@@ -24,4 +24,4 @@ def upgrade() -> None:
         sa.PrimaryKeyConstraint("change"),
     )
     op.create_index("ix_changes_xact", "changes", ["xact"], unique=False)
-    note_changes(op.get_bind())
+    create_change_triggers(op.get_bind())

@@ -11,13 +11,19 @@ from typing import Final
 
 from msgspec import structs
 
+from meshkit_chaos.config.field_defaults import build_value
+from meshkit_chaos.config.problem_collector import Location
 from meshkit_chaos.faults import LeverName
-from meshkit_chaos.scenario.build_members import built_members, lint_member_keys, lint_members, lint_ports, own_texts
+from meshkit_chaos.scenario.build.members import (
+    build_members,
+    lint_member_keys,
+    lint_members,
+    lint_ports,
+    members_with_overrides,
+)
 from meshkit_chaos.scenario.checks import lint_check, lint_template
-from meshkit_chaos.scenario.environment import EnvironmentDescription, LeverCommand, MemberDescription, Observe
-from meshkit_chaos.scenario.filling import filled
-from meshkit_chaos.scenario.findings import At
-from meshkit_chaos.scenario.grammar_environment import KindDocument
+from meshkit_chaos.scenario.environment import EnvironmentDescription, LeverCommand, MemberDescription, ObserveSettings
+from meshkit_chaos.scenario.grammar.environment import KindFileFormat
 from meshkit_chaos.scenario.kinds.attached.grammar import (
     AskText,
     AttachedText,
@@ -25,30 +31,36 @@ from meshkit_chaos.scenario.kinds.attached.grammar import (
     LeversText,
     UndoingLeverText,
 )
-from meshkit_chaos.scenario.kinds.attached.managers import Manager, levers_of, observe_of
+from meshkit_chaos.scenario.kinds.attached.process_managers import ProcessManager, lever_commands_for, observe_settings_for
 from meshkit_chaos.scenario.kinds.kind import LIFECYCLE_LEVERS
-from meshkit_chaos.scenario.reachable import known_in
-from meshkit_chaos.scenario.templates import TemplateValues
+from meshkit_chaos.scenario.lint.reachable_thresholds import template_names_of
+from meshkit_chaos.scenario.templates import TemplateNames
 
-_UNDO: Final[dict[LeverName, LeverName]] = {"kill": "start", "stop": "start", "pause": "resume"}
-_BEFORE_ALL: Final = TemplateValues(
+_UNDO_LEVERS: Final[dict[LeverName, LeverName]] = {"kill": "start", "stop": "start", "pause": "resume"}
+_HOST_TEMPLATE_NAMES: Final = TemplateNames(
     ports=frozenset(), joined=frozenset(), secrets=frozenset(), member=("member.name", "member.index")
 )
 
 
-def _built(text: AttachedText, shared: EnvironmentDescription) -> EnvironmentDescription:
+def _build_description(text: AttachedText, shared: EnvironmentDescription) -> EnvironmentDescription:
     """Complete the shared environment description with the members, actions and checks of an attached system."""
-    members = built_members(text, MemberDescription(name="", command=(), host=text.host or ""))
-    return structs.replace(shared, members=members, env=dict(text.env or {}), levers=_commands(text), observe=_observe(text))
+    members = build_members(text, MemberDescription(name="", command=(), host=text.host or ""))
+    return structs.replace(
+        shared,
+        members=members,
+        env=dict(text.env or {}),
+        levers=_build_lever_commands(text),
+        observe=_build_observe_settings(text),
+    )
 
 
-def _commands(text: AttachedText) -> dict[LeverName, LeverCommand]:
+def _build_lever_commands(text: AttachedText) -> dict[LeverName, LeverCommand]:
     """Return the command for each action. The file's own commands override those of the process manager."""
-    own = {name: _lever(found) for name, found in _levers(text.levers)}
-    return {**levers_of(filled(Manager, text.manager)), **own} if text.manager is not None else own
+    own = {name: _build_lever_command(found) for name, found in _defined_levers(text.levers)}
+    return {**lever_commands_for(build_value(ProcessManager, text.manager)), **own} if text.manager is not None else own
 
 
-def _levers(text: LeversText | None) -> Iterator[tuple[LeverName, InjectingLeverText | UndoingLeverText]]:
+def _defined_levers(text: LeversText | None) -> Iterator[tuple[LeverName, InjectingLeverText | UndoingLeverText]]:
     """Yield the name and settings of each action that the file defines."""
     if text is None:
         return
@@ -58,31 +70,31 @@ def _levers(text: LeversText | None) -> Iterator[tuple[LeverName, InjectingLever
             yield name, found
 
 
-def _lever(text: InjectingLeverText | UndoingLeverText) -> LeverCommand:
+def _build_lever_command(text: InjectingLeverText | UndoingLeverText) -> LeverCommand:
     return LeverCommand(do=text.do, undo_with=text.undo_with if isinstance(text, InjectingLeverText) else None)
 
 
-def _observe(text: AttachedText) -> Observe | None:
+def _build_observe_settings(text: AttachedText) -> ObserveSettings | None:
     """Return the file's checks of member state, or else the process manager's, or None if there are neither."""
     if text.observe is None:
-        return observe_of(filled(Manager, text.manager)) if text.manager is not None else None
-    return Observe(
-        up=text.observe.up.sighting(),
-        paused=text.observe.paused.sighting() if text.observe.paused is not None else None,
-        identity=_asked(text.observe.identity),
-        binary=_asked(text.observe.binary),
-        configuration=_asked(text.observe.configuration),
+        return observe_settings_for(build_value(ProcessManager, text.manager)) if text.manager is not None else None
+    return ObserveSettings(
+        up=text.observe.up.to_state_check(),
+        paused=text.observe.paused.to_state_check() if text.observe.paused is not None else None,
+        identity=_command_or_empty(text.observe.identity),
+        binary=_command_or_empty(text.observe.binary),
+        configuration=_command_or_empty(text.observe.configuration),
     )
 
 
-def _asked(text: AskText | None) -> tuple[str, ...]:
+def _command_or_empty(text: AskText | None) -> tuple[str, ...]:
     return text.command if text is not None else ()
 
 
-def _lint(text: AttachedText, description: EnvironmentDescription, at: At) -> None:
+def _lint_description(text: AttachedText, description: EnvironmentDescription, at: Location) -> None:
     """Report problems that are specific to an attached environment."""
     lint_members(text, description, at)
-    lint_member_keys(text, description, at, unfit=("command", "files", "user"))
+    lint_member_keys(text, description, at, unsupported=("command", "files", "user"))
     lint_ports(text, description, at, numbered=True)
     for name in ("levers", "observe"):
         if getattr(text, name) is None and text.manager is None:
@@ -91,65 +103,70 @@ def _lint(text: AttachedText, description: EnvironmentDescription, at: At) -> No
                 if name == "levers"
                 else "add a check that shows whether a member is running: observe: {up: …}"
             )
-            at.below("kind").say("MC122", f"an attached environment needs the key {name!r}", hint=hint)
-    _lint_undo(text, at.below("levers"))
+            at.child("kind").report("MC122", f"an attached environment needs the key {name!r}", hint=hint)
+    _lint_undo(text, at.child("levers"))
     _lint_hosts(text, description, at)
     _lint_commands(text, description, at)
 
 
-def _lint_undo(text: AttachedText, at: At) -> None:
+def _lint_undo(text: AttachedText, at: Location) -> None:
     """Report an action without its matching undo action, and a ``pause`` action without a ``paused`` check."""
-    levers = dict(_levers(text.levers))
+    levers = dict(_defined_levers(text.levers))
     for name, lever in levers.items():
         if not isinstance(lever, InjectingLeverText):
             continue
-        undo = _UNDO[name]
+        undo = _UNDO_LEVERS[name]
         if lever.undo_with != undo:
-            at.below(name, "undo_with").say("MC128", f"{lever.undo_with} does not undo {name}", hint=f"write undo_with: {undo}")
+            at.child(name, "undo_with").report(
+                "MC128", f"{lever.undo_with} does not undo {name}", hint=f"write undo_with: {undo}"
+            )
         elif undo not in levers:
             hint = f"add {undo}: {{do: […]}}"
-            at.below(name).say(
+            at.child(name).report(
                 "MC128", f"the action {name} cannot be undone, because there is no action {undo}", hint=hint, of_key=True
             )
     if "pause" in levers and text.observe is not None and text.observe.paused is None:
         message = "the `pause` action cannot be verified, because `observe` has no `paused` check"
-        at.below("pause").say("MC128", message, hint="add observe.paused", of_key=True)
+        at.child("pause").report("MC128", message, hint="add observe.paused", of_key=True)
 
 
-def _lint_hosts(text: AttachedText, description: EnvironmentDescription, at: At) -> None:
+def _lint_hosts(text: AttachedText, description: EnvironmentDescription, at: Location) -> None:
     """Report invalid templates in the ``host`` keys."""
-    known = replace(_BEFORE_ALL, vars=frozenset(description.vars))
+    known = replace(_HOST_TEMPLATE_NAMES, vars=frozenset(description.vars))
     if text.host is not None:
-        lint_template(text.host, at=at.below("host"), known=known)
-    for place, member, _ in own_texts(text, description, at):
+        lint_template(text.host, at=at.child("host"), known=known)
+    for place, member, _ in members_with_overrides(text, description, at):
         if member.host is not None:
-            lint_template(member.host, at=place.below("host"), known=known)
+            lint_template(member.host, at=place.child("host"), known=known)
 
 
-def _lint_commands(text: AttachedText, description: EnvironmentDescription, at: At) -> None:
+def _lint_commands(text: AttachedText, description: EnvironmentDescription, at: Location) -> None:
     """Report invalid templates in action commands, process manager settings and state checks."""
-    known = known_in(description)
-    for name, lever in _levers(text.levers):
-        _lint_arguments(lever.do, at.below("levers", name, "do"), known)
-    for told in ("supervisor", "program", "systemd", "host"):
-        if (given := getattr(text.manager, told, None)) is not None:
-            lint_template(given, at=at.below("manager", told), known=known)
+    known = template_names_of(description)
+    for name, lever in _defined_levers(text.levers):
+        _lint_arguments(lever.do, at.child("levers", name, "do"), known)
+    for manager_key in ("supervisor", "program", "systemd", "host"):
+        if (given := getattr(text.manager, manager_key, None)) is not None:
+            lint_template(given, at=at.child("manager", manager_key), known=known)
     if text.observe is None or description.observe is None:
         return
-    place = at.below("observe")
-    lint_check(description.observe.up.check, at=place.below("up"), known=known)
+    place = at.child("observe")
+    lint_check(description.observe.up.check, at=place.child("up"), known=known)
     if description.observe.paused is not None:
-        lint_check(description.observe.paused.check, at=place.below("paused"), known=known)
-    for asked in ("identity", "binary", "configuration"):
-        _lint_arguments(getattr(description.observe, asked), place.below(asked, "command"), known)
+        lint_check(description.observe.paused.check, at=place.child("paused"), known=known)
+    for observe_key in ("identity", "binary", "configuration"):
+        _lint_arguments(getattr(description.observe, observe_key), place.child(observe_key, "command"), known)
 
 
-def _lint_arguments(arguments: tuple[str, ...], at: At, known: TemplateValues) -> None:
+def _lint_arguments(arguments: tuple[str, ...], at: Location, known: TemplateNames) -> None:
     """Report invalid templates in the arguments of a command."""
     for number, argument in enumerate(arguments):
-        lint_template(argument, at=at.below(number), known=known)
+        lint_template(argument, at=at.child(number), known=known)
 
 
-DOCUMENT: Final = KindDocument(
-    summary="a system that is already running; nothing is deployed or torn down", grammar=AttachedText, build=_built, lint=_lint
+DOCUMENT: Final = KindFileFormat(
+    summary="a system that is already running; nothing is deployed or torn down",
+    grammar=AttachedText,
+    build=_build_description,
+    lint=_lint_description,
 )

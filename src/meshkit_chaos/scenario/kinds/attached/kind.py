@@ -8,10 +8,10 @@ from typing import Final
 from meshkit_chaos.faults import CONDITION_NAMES, ConditionName, LeverName
 from meshkit_chaos.scenario.environment import EnvironmentDescription
 from meshkit_chaos.scenario.kinds.kind import LIFECYCLE_LEVERS, EnvironmentKind
-from meshkit_chaos.scenario.kinds.process.offered import missing_key
-from meshkit_chaos.scenario.templates import EVERY_MEMBER
+from meshkit_chaos.scenario.kinds.process.condition_requirements import required_setting
+from meshkit_chaos.scenario.templates import MEMBER_TEMPLATES
 
-BY_COMMANDS: Final[frozenset[LeverName]] = frozenset(LIFECYCLE_LEVERS)
+COMMAND_LEVERS: Final[frozenset[LeverName]] = frozenset(LIFECYCLE_LEVERS)
 """The actions that an attached environment can define with commands, under its ``levers`` key."""
 
 
@@ -22,31 +22,31 @@ class AttachedKind(EnvironmentKind):
     outlives_boots = True
     look_every_s = 2.0
 
-    def deploys(self, description: EnvironmentDescription) -> bool:
+    def deploys_system(self, description: EnvironmentDescription) -> bool:
         return False
 
-    def levers(self, description: EnvironmentDescription) -> tuple[LeverName, ...]:
+    def supported_levers(self, description: EnvironmentDescription) -> tuple[LeverName, ...]:
         return tuple(description.levers)
 
-    def conditions(self, description: EnvironmentDescription) -> tuple[ConditionName, ...]:
+    def supported_conditions(self, description: EnvironmentDescription) -> tuple[ConditionName, ...]:
         return ("named-lever",) if description.named_levers else ()
 
-    def tells_identity(self, description: EnvironmentDescription) -> bool:
+    def can_detect_restart(self, description: EnvironmentDescription) -> bool:
         return description.observe is not None and bool(description.observe.identity)
 
-    def drains(self, description: EnvironmentDescription) -> bool:
+    def supports_drain(self, description: EnvironmentDescription) -> bool:
         """Return True, because the user's ``stop`` command is responsible for draining."""
         return True
 
     def member_templates(self, description: EnvironmentDescription) -> tuple[str, ...]:
         """Return the member templates without ``member.dir``, and with ``member.host`` only if all members have a host."""
         hidden = {"member.dir"} if all(member.host for member in description.members) else {"member.dir", "member.host"}
-        return tuple(name for name in EVERY_MEMBER if name not in hidden)
+        return tuple(name for name in MEMBER_TEMPLATES if name not in hidden)
 
-    def cure(self, description: EnvironmentDescription, levers: Collection[str]) -> str:
-        if BY_COMMANDS.issuperset(levers):
+    def missing_levers_hint(self, description: EnvironmentDescription, levers: Collection[str]) -> str:
+        if COMMAND_LEVERS.issuperset(levers):
             return f"add commands for these actions under `levers` in {description.path}, or choose another fault"
-        keys = [key for name in CONDITION_NAMES if name in levers and (key := missing_key(name))]
+        keys = [key for name in CONDITION_NAMES if name in levers and (key := required_setting(name))]
         keys += ["`network: isolated`"] if "shape" in levers else ["`membership`"] if "leave" in levers else []
         with_keys = f" with {' and '.join(keys)}" if keys else ""
         return (

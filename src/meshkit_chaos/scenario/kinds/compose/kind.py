@@ -12,15 +12,15 @@ from meshkit_chaos.scenario.environment import EnvironmentDescription
 from meshkit_chaos.scenario.kinds.compose.settings import ComposeSettings
 from meshkit_chaos.scenario.kinds.kind import LIFECYCLE_LEVERS, LINK_LEVERS, MEMBERSHIP_LEVERS, EnvironmentKind
 from meshkit_chaos.scenario.model import Scenario
-from meshkit_chaos.scenario.refusal import PlanRefusal
+from meshkit_chaos.scenario.plan_rejection import PlanRejection
 from meshkit_chaos.slo import Duration
 
 
-def settings_of(description: EnvironmentDescription) -> ComposeSettings:
+def compose_settings_of(description: EnvironmentDescription) -> ComposeSettings:
     return description.settings_as(ComposeSettings)
 
 
-def beyond_containers(policy: LinkPolicy) -> str:
+def container_policy_limitation(policy: LinkPolicy) -> str:
     """Return why a link policy cannot be applied between containers, or an empty string if it can.
 
     Packet selection and loss bursts do not use netem there, so netem's limits do not apply to them.
@@ -34,32 +34,32 @@ class ComposeKind(EnvironmentKind):
     outlives_boots = True
     teardown_within = Duration(60 * 10**9)
 
-    def deploys(self, description: EnvironmentDescription) -> bool:
-        return not settings_of(description).project
+    def deploys_system(self, description: EnvironmentDescription) -> bool:
+        return not compose_settings_of(description).project
 
-    def levers(self, description: EnvironmentDescription) -> tuple[LeverName, ...]:
+    def supported_levers(self, description: EnvironmentDescription) -> tuple[LeverName, ...]:
         return (*LIFECYCLE_LEVERS, *LINK_LEVERS, *(MEMBERSHIP_LEVERS if description.membership is not None else ()))
 
-    def conditions(self, description: EnvironmentDescription) -> tuple[ConditionName, ...]:
+    def supported_conditions(self, description: EnvironmentDescription) -> tuple[ConditionName, ...]:
         return ("limit-cpu", "limit-memory", *(("named-lever",) if description.named_levers else ()))
 
-    def tells_identity(self, description: EnvironmentDescription) -> bool:
+    def can_detect_restart(self, description: EnvironmentDescription) -> bool:
         return True
 
     def member_templates(self, description: EnvironmentDescription) -> tuple[str, ...]:
         return ("member.name", "member.index", "member.host", "member.container")
 
-    def cannot_shape(self, description: EnvironmentDescription, policy: LinkPolicy) -> str:
-        return beyond_containers(policy)
+    def unsupported_policy_reason(self, description: EnvironmentDescription, policy: LinkPolicy) -> str:
+        return container_policy_limitation(policy)
 
-    def cure(self, description: EnvironmentDescription, levers: Collection[str]) -> str:
-        if "leave" in levers and self.deploys(description):
+    def missing_levers_hint(self, description: EnvironmentDescription, levers: Collection[str]) -> str:
+        if "leave" in levers and self.deploys_system(description):
             return f"add `membership` to {description.path}, to define how members leave and join"
         if "named-lever" in levers:
             return f"add `named_levers` to {description.path}"
         return "containers do not support this: define a custom action (`named_levers`), or use kind `process`"
 
-    def refusals(self, scenario: Scenario, description: EnvironmentDescription) -> Iterator[PlanRefusal]:
+    def find_rejections(self, scenario: Scenario, description: EnvironmentDescription) -> Iterator[PlanRejection]:
         """Reject probes that are sent from a client, because probes cannot run inside a container."""
         for indicator in scenario.indicators:
             if indicator.probe is not None and indicator.probe.asked_from:
@@ -67,9 +67,9 @@ class ComposeKind(EnvironmentKind):
                     f"the probe {indicator.name} is sent from {indicator.probe.asked_from}, but probes cannot run inside a "
                     "container"
                 )
-                yield PlanRefusal(reason=reason, hint="remove `from`, or use the client's own metrics")
+                yield PlanRejection(reason=reason, hint="remove `from`, or use the client's own metrics")
 
-    def acts_late_by(self, description: EnvironmentDescription) -> Duration:
+    def max_effect_delay(self, description: EnvironmentDescription) -> Duration:
         """Return a fixed delay, because Docker completes a request even after its sender has died."""
         return Duration(3 * 10**9)
 

@@ -10,7 +10,7 @@ from meshkit_chaos.slo import Duration
 
 HELPER_IMAGE: Final = "meshkit-chaos-helper:1"
 """The image that injects network faults. It is built on first use, so a changed recipe needs a new tag."""
-STOP_WITHIN: Final = Duration(10 * 10**9)
+DEFAULT_STOP_TIMEOUT: Final = Duration(10 * 10**9)
 """The same grace period as ``docker stop``."""
 
 

@@ -4,102 +4,116 @@ from __future__ import annotations
 
 from typing import Annotated, ClassVar, Final
 
-from meshkit_chaos.scenario.grammar_drain import DrainText
-from meshkit_chaos.scenario.grammar_environment import MOST_MEMBERS, EnvironmentText
-from meshkit_chaos.scenario.grammar_marks import Field, model_validator
-from meshkit_chaos.scenario.grammar_metrics import exactly_one
-from meshkit_chaos.scenario.grammar_model import Strict
-from meshkit_chaos.scenario.grammar_values import Identifier, Line, Span, key, needed
-from meshkit_chaos.scenario.kinds.kubernetes.settings import KubernetesMesh, ManifestFiles, PauseHelper, ReachBy, StopBy
+from meshkit_chaos.config.annotations import Field, model_validator
+from meshkit_chaos.config.field_types import Identifier, Line, PositiveDuration, optional_key, required_key
+from meshkit_chaos.config.strict_model import StrictModel
+from meshkit_chaos.scenario.grammar.drain import DrainText
+from meshkit_chaos.scenario.grammar.environment import MAX_MEMBERS, EnvironmentText
+from meshkit_chaos.scenario.grammar.metrics import require_exactly_one
+from meshkit_chaos.scenario.kinds.kubernetes.settings import (
+    ConnectionMethod,
+    KubernetesSettings,
+    ManifestFiles,
+    PauseHelper,
+    StopMethod,
+)
 from meshkit_chaos.slo import Duration
 
-HOST: Final = "${member.name}"
-LEVER_TIMEOUT: Final = Duration(10 * 10**9)
-STOP_WITHIN: Final = Duration(40 * 10**9)
+DEFAULT_HOST: Final = "${member.name}"
+DEFAULT_LEVER_TIMEOUT: Final = Duration(10 * 10**9)
+DEFAULT_STOP_TIMEOUT: Final = Duration(40 * 10**9)
 
 
-class WorkloadText(Strict):
+class WorkloadText(StrictModel):
     """The workload whose pods are the members. The members are named after it: ``etcd-0``, ``etcd-1`` and so on."""
 
     ONE_OF: ClassVar[tuple[str, ...]] = ("statefulset", "deployment")
 
-    statefulset: Identifier | None = key("The name of a StatefulSet.", examples=["etcd"])
-    deployment: Identifier | None = key("The name of a Deployment.", examples=["gateway"])
-    count: Annotated[int, Field(ge=1, le=MOST_MEMBERS)] = needed(
+    statefulset: Identifier | None = optional_key("The name of a StatefulSet.", examples=["etcd"])
+    deployment: Identifier | None = optional_key("The name of a Deployment.", examples=["gateway"])
+    count: Annotated[int, Field(ge=1, le=MAX_MEMBERS)] = required_key(
         "The number of replicas. The blast radius is planned for this number, so a run is rejected if the workload has a "
         "different one.",
         examples=[3],
     )
-    container: Identifier | None = key("The container that is the member. The default is the one that `kubectl logs` shows.")
+    container: Identifier | None = optional_key(
+        "The container that is the member. The default is the one that `kubectl logs` shows."
+    )
 
     @model_validator(mode="after")
-    def _is_one(self) -> WorkloadText:
-        exactly_one(self, self.ONE_OF)
+    def _require_one_workload(self) -> WorkloadText:
+        require_exactly_one(self, self.ONE_OF)
         return self
 
 
-class PauseHelperText(Strict):
+class PauseHelperText(StrictModel):
     """A helper pod on the member's node, which freezes the member."""
 
-    image: Line = needed("An image that has `sh`, `grep` and `sleep`. May contain variables.", examples=["busybox:1.37"])
-    namespace: Line | None = key(
+    image: Line = required_key("An image that has `sh`, `grep` and `sleep`. May contain variables.", examples=["busybox:1.37"])
+    namespace: Line | None = optional_key(
         "The namespace of the helper pod, if the members' namespace does not allow `hostPID`. May contain variables.",
         PauseHelper.namespace,
     )
 
 
-class ManifestsText(Strict):
+class ManifestsText(StrictModel):
     """The Kubernetes manifests that are deployed for each run, into a new namespace."""
 
-    manifests: Annotated[list[Line], Field(min_length=1)] = needed(
+    manifests: Annotated[list[Line], Field(min_length=1)] = required_key(
         "Manifest files, directories of manifests, or directories with a kustomization, relative to this file. May contain "
         "variables.",
         examples=[["k8s/"]],
     )
-    within: Span | None = key("How long the members may take to become ready.", ManifestFiles.within)
+    within: PositiveDuration | None = optional_key("How long the members may take to become ready.", ManifestFiles.within)
 
 
 class KubernetesText(EnvironmentText):
     """An environment file of `kind: kubernetes`."""
 
-    members: WorkloadText = needed(  # type: ignore[assignment]  # pods are not listed by name
+    members: WorkloadText = required_key(  # type: ignore[assignment]  # pods are not listed by name
         "The workload whose pods are the members.", examples=[{"statefulset": "etcd", "count": 3}]
     )
-    context: Line | None = key(
+    context: Line | None = optional_key(
         "The kubeconfig context. The default is the current context or, inside a pod, the pod's service account. May contain "
         "variables.",
-        KubernetesMesh.context,
+        KubernetesSettings.context,
         examples=["staging"],
     )
-    namespace: Line | None = key(
+    namespace: Line | None = optional_key(
         "The namespace in which the system is already running. May contain variables.",
-        KubernetesMesh.namespace,
+        KubernetesSettings.namespace,
         examples=["mesh"],
     )
-    deploy: ManifestsText | None = key("Instead of `namespace`: the manifests to deploy.", examples=[{"manifests": ["k8s/"]}])
-    host: Line | None = key(
+    deploy: ManifestsText | None = optional_key(
+        "Instead of `namespace`: the manifests to deploy.", examples=[{"manifests": ["k8s/"]}]
+    )
+    host: Line | None = optional_key(
         "The value of `${member.host}`: a name that the tool maps to the member's pod without DNS. With TLS, use a name from "
         "the member's certificate.",
-        default=HOST,
+        default=DEFAULT_HOST,
         examples=["${member.name}.etcd.mesh.svc"],
     )
-    reach: ReachBy | None = key(
+    reach: ConnectionMethod | None = optional_key(
         "How the tool connects to members. `proxy`: through the API server's proxy, or by port-forward for traffic that the "
         "proxy cannot carry. `direct`: to the pods' IP addresses. `auto`: `direct` with a pod's service account, and `proxy` "
         "otherwise.",
-        KubernetesMesh.reach,
+        KubernetesSettings.reach,
     )
-    stop_by: StopBy | None = key(
+    stop_by: StopMethod | None = optional_key(
         "How a member is stopped. `eviction` respects disruption budgets. `scaling` keeps the last member of a StatefulSet "
         "down without Chaos Mesh.",
-        KubernetesMesh.stop_by,
+        KubernetesSettings.stop_by,
     )
-    stop_within: Span | None = key(
-        "How long a member may take to exit. This must be longer than its pod's grace period.", default=STOP_WITHIN
+    stop_within: PositiveDuration | None = optional_key(
+        "How long a member may take to exit. This must be longer than its pod's grace period.", default=DEFAULT_STOP_TIMEOUT
     )
-    drain: DrainText | None = key("The request that drains a member before it is stopped by a fault with `drain: first`.")
-    pause_helper: PauseHelperText | None = key(
+    drain: DrainText | None = optional_key(
+        "The request that drains a member before it is stopped by a fault with `drain: first`."
+    )
+    pause_helper: PauseHelperText | None = optional_key(
         "The helper pod that the fault `pause` needs. It also measures `cpu-pressure` and `memory-pressure`.",
         examples=[{"image": "busybox:1.37"}],
     )
-    lever_timeout: Span | None = key("How long the cluster may take to inject or revert a fault.", default=LEVER_TIMEOUT)
+    lever_timeout: PositiveDuration | None = optional_key(
+        "How long the cluster may take to inject or revert a fault.", default=DEFAULT_LEVER_TIMEOUT
+    )

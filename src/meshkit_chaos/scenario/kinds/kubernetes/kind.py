@@ -13,13 +13,13 @@ from msgspec import structs
 from meshkit_chaos.faults import ConditionName, LeverName, LinkPolicy
 from meshkit_chaos.scenario.environment import EnvironmentDescription
 from meshkit_chaos.scenario.kinds.kind import LIFECYCLE_LEVERS, LINK_LEVERS, EnvironmentKind
-from meshkit_chaos.scenario.kinds.kubernetes.settings import OF_THE_POD, KubernetesMesh
+from meshkit_chaos.scenario.kinds.kubernetes.settings import POD_TEMPLATES, KubernetesSettings
 from meshkit_chaos.scenario.model import FaultStep
-from meshkit_chaos.scenario.templates import EVERY_MEMBER
+from meshkit_chaos.scenario.templates import MEMBER_TEMPLATES
 from meshkit_chaos.slo import Duration
 
 
-def beyond_chaos_mesh(policy: LinkPolicy) -> str:
+def chaos_mesh_limitation(policy: LinkPolicy) -> str:
     """Return why a Chaos Mesh NetworkChaos cannot express a link policy, or an empty string if it can."""
     if policy.only != "all":
         return "Chaos Mesh cannot select packets between two pods by protocol or port"
@@ -41,27 +41,27 @@ class KubernetesKind(EnvironmentKind):
     look_every_s = 1.0
     teardown_within = Duration(300 * 10**9)
 
-    def deploys(self, description: EnvironmentDescription) -> bool:
-        return description.settings_as(KubernetesMesh).deploy is not None
+    def deploys_system(self, description: EnvironmentDescription) -> bool:
+        return description.settings_as(KubernetesSettings).deploy is not None
 
-    def deploy_time(self, description: EnvironmentDescription) -> Duration:
-        deploy = description.settings_as(KubernetesMesh).deploy
+    def extra_deploy_time(self, description: EnvironmentDescription) -> Duration:
+        deploy = description.settings_as(KubernetesSettings).deploy
         return deploy.within + self.teardown_within if deploy is not None else Duration(0)
 
-    def levers(self, description: EnvironmentDescription) -> tuple[LeverName, ...]:
-        missing = ("pause", "resume") if description.settings_as(KubernetesMesh).pause_helper is None else ()
+    def supported_levers(self, description: EnvironmentDescription) -> tuple[LeverName, ...]:
+        missing = ("pause", "resume") if description.settings_as(KubernetesSettings).pause_helper is None else ()
         return tuple(lever for lever in (*LIFECYCLE_LEVERS, *LINK_LEVERS) if lever not in missing)
 
-    def conditions(self, description: EnvironmentDescription) -> tuple[ConditionName, ...]:
+    def supported_conditions(self, description: EnvironmentDescription) -> tuple[ConditionName, ...]:
         return ("limit-cpu", "limit-memory", *(("named-lever",) if description.named_levers else ()))
 
-    def tells_identity(self, description: EnvironmentDescription) -> bool:
+    def can_detect_restart(self, description: EnvironmentDescription) -> bool:
         return True
 
     def member_templates(self, description: EnvironmentDescription) -> tuple[str, ...]:
-        return (*(name for name in EVERY_MEMBER if name != "member.dir"), *OF_THE_POD)
+        return (*(name for name in MEMBER_TEMPLATES if name != "member.dir"), *POD_TEMPLATES)
 
-    def cure(self, description: EnvironmentDescription, levers: Collection[str]) -> str:
+    def missing_levers_hint(self, description: EnvironmentDescription, levers: Collection[str]) -> str:
         if "pause" in levers:
             return (
                 "a helper pod is needed to freeze the member: add `pause_helper: {image: busybox:1.37}` to "
@@ -71,15 +71,15 @@ class KubernetesKind(EnvironmentKind):
             return f"add `named_levers` to {description.path}"
         return "choose another fault, or define a custom action under `named_levers`"
 
-    def cannot_shape(self, description: EnvironmentDescription, policy: LinkPolicy) -> str:
-        return beyond_chaos_mesh(policy)
+    def unsupported_policy_reason(self, description: EnvironmentDescription, policy: LinkPolicy) -> str:
+        return chaos_mesh_limitation(policy)
 
-    def cannot_target(self, description: EnvironmentDescription, step: FaultStep) -> str:
+    def unsupported_target_reason(self, description: EnvironmentDescription, step: FaultStep) -> str:
         last = description.members[-1].name
         if (
             step.fault == "stop"
             and step.target.names != (last,)
-            and description.settings_as(KubernetesMesh).stop_by == "scaling"
+            and description.settings_as(KubernetesSettings).stop_by == "scaling"
         ):
             return f"scaling down stops only the last member: write target: {{names: [{last}]}}, or use another `stop_by`"
         return ""

@@ -10,10 +10,10 @@ from msgspec import Struct, structs
 from meshkit_chaos.slo import Duration
 
 WorkloadKind = Literal["statefulset", "deployment"]
-ReachBy = Literal["auto", "proxy", "port-forward", "direct"]
-StopBy = Literal["deletion", "eviction", "scaling"]
-LONGEST_NAME: Final = 63
-OF_THE_POD: Final = ("member.pod", "member.namespace")
+ConnectionMethod = Literal["auto", "proxy", "port-forward", "direct"]
+StopMethod = Literal["deletion", "eviction", "scaling"]
+MAX_NAME_LENGTH: Final = 63
+POD_TEMPLATES: Final = ("member.pod", "member.namespace")
 """The templates that only Kubernetes environments have."""
 
 
@@ -31,7 +31,7 @@ class ManifestFiles(Struct, frozen=True, kw_only=True):
     within: Duration = Duration(120 * 10**9)
 
 
-class KubernetesMesh(Struct, frozen=True, kw_only=True):
+class KubernetesSettings(Struct, frozen=True, kw_only=True):
     """The workload whose pods are the members, and how to reach and stop them.
 
     An empty ``context`` means the kubeconfig's current context, and an empty ``container`` means the pod's default container.
@@ -43,8 +43,8 @@ class KubernetesMesh(Struct, frozen=True, kw_only=True):
     container: str = ""
     context: str = ""
     namespace: str = ""
-    reach: ReachBy = "auto"
-    stop_by: StopBy = "deletion"
+    reach: ConnectionMethod = "auto"
+    stop_by: StopMethod = "deletion"
     pause_helper: PauseHelper | None = None
     deploy: ManifestFiles | None = None
 
@@ -53,13 +53,13 @@ class KubernetesMesh(Struct, frozen=True, kw_only=True):
         """The namespace in which the pause helper pod runs."""
         return (self.pause_helper.namespace if self.pause_helper is not None else "") or self.namespace
 
-    def seen_from(self, *, inside: bool) -> KubernetesMesh:
+    def with_reach_resolved(self, *, inside: bool) -> KubernetesSettings:
         """Return the settings with ``reach: auto`` resolved for a runner inside or outside the cluster."""
         return structs.replace(self, reach="direct" if inside else "proxy") if self.reach == "auto" else self
 
 
-def wrong_namespace(name: str) -> str:
+def invalid_namespace_reason(name: str) -> str:
     """Return why a name is not a valid Kubernetes namespace, or an empty string if it is valid."""
-    if len(name) <= LONGEST_NAME and re.fullmatch(r"[a-z0-9]([a-z0-9-]*[a-z0-9])?", name):
+    if len(name) <= MAX_NAME_LENGTH and re.fullmatch(r"[a-z0-9]([a-z0-9-]*[a-z0-9])?", name):
         return ""
-    return f"{name!r} is not a valid namespace name; expected at most {LONGEST_NAME} lower-case letters, digits and '-'"
+    return f"{name!r} is not a valid namespace name; expected at most {MAX_NAME_LENGTH} lower-case letters, digits and '-'"

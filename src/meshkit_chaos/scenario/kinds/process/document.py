@@ -7,114 +7,139 @@ from typing import Final
 
 from msgspec import structs
 
+from meshkit_chaos.config.field_defaults import build_value
+from meshkit_chaos.config.problem_collector import Location
 from meshkit_chaos.faults import SWITCH
-from meshkit_chaos.scenario.build_members import built_members, lint_member_keys, lint_members, lint_ports, own_texts
-from meshkit_chaos.scenario.build_membership import built_membership
-from meshkit_chaos.scenario.build_native import built_binaries, lint_command
+from meshkit_chaos.scenario.build.binaries import build_binary_descriptions, lint_command
+from meshkit_chaos.scenario.build.members import (
+    build_members,
+    lint_member_keys,
+    lint_members,
+    lint_ports,
+    members_with_overrides,
+)
+from meshkit_chaos.scenario.build.membership import build_membership
+from meshkit_chaos.scenario.checks import lint_template
 from meshkit_chaos.scenario.environment import (
     EnvironmentDescription,
     MemberDescription,
-    Network,
+    NetworkSettings,
 )
-from meshkit_chaos.scenario.filling import filled
-from meshkit_chaos.scenario.findings import At
-from meshkit_chaos.scenario.grammar_environment import KindDocument
-from meshkit_chaos.scenario.kinds.process.build_certificates import built_certificates, lint_certificates
-from meshkit_chaos.scenario.kinds.process.build_clients import built_clients, lint_clients
-from meshkit_chaos.scenario.kinds.process.build_dependencies import built_dependencies, lint_dependencies
+from meshkit_chaos.scenario.grammar.environment import KindFileFormat, MemberText
+from meshkit_chaos.scenario.kinds.process.certificate_config import build_certificate_settings, lint_certificates
+from meshkit_chaos.scenario.kinds.process.client_config import build_clients, lint_clients
+from meshkit_chaos.scenario.kinds.process.dependency_config import build_dependencies, lint_dependencies
 from meshkit_chaos.scenario.kinds.process.grammar import ProcessText
-from meshkit_chaos.scenario.kinds.process.lint_files import UNSAFE, lint_files
+from meshkit_chaos.scenario.kinds.process.lint_files import UNSAFE_PATH, lint_files
 from meshkit_chaos.scenario.kinds.process.lint_loopback import lint_loopback
-from meshkit_chaos.scenario.kinds.process.lint_users import lint_users
-from meshkit_chaos.scenario.reachable import known_in
+from meshkit_chaos.scenario.lint.reachable_thresholds import template_names_of
+from meshkit_chaos.scenario.templates import TemplateNames
 
 
-def built_programs(text: ProcessText, shared: EnvironmentDescription) -> EnvironmentDescription:
+def lint_users(text: ProcessText, at: Location, description: EnvironmentDescription) -> None:
+    """Report ``user`` values with templates other than variables. Whether the user exists is not checked here."""
+    empty = frozenset[str]()
+    known = TemplateNames(ports=empty, vars=frozenset(description.vars), joined=empty, secrets=empty, member=())
+    members = text.members if isinstance(text.members, list) else []
+    places = [(at.child("user"), text.user)]
+    places += [(at.child("members", n, "user"), entry.user) for n, entry in enumerate(members) if isinstance(entry, MemberText)]
+    places += [(at.child("clients", number, "user"), entry.user) for number, entry in enumerate(text.clients or ())]
+    places += [(at.child("dependencies", number, "user"), entry.user) for number, entry in enumerate(text.dependencies or ())]
+    for place, user in places:
+        if user is not None:
+            lint_template(user, at=place, known=known)
+
+
+def build_programs(text: ProcessText, shared: EnvironmentDescription) -> EnvironmentDescription:
     """Add the members, clients and dependencies to a description, without network, clock and disk settings."""
     user = text.user or ""
-    members = built_members(
+    members = build_members(
         text, MemberDescription(name="", command=text.command or (), files=dict(text.files or {}), user=user)
     )
     return structs.replace(
         shared,
         members=members,
-        binaries=built_binaries(text.binaries),
-        clients=built_clients(text.clients, user=user),
-        dependencies=built_dependencies(text.dependencies, user=user),
-        membership=built_membership(text.membership),
-        certificates=built_certificates(text.certificates, members[0].ports),
-        drain=text.drain.drain() if text.drain else None,
+        binaries=build_binary_descriptions(text.binaries),
+        clients=build_clients(text.clients, default_user=user),
+        dependencies=build_dependencies(text.dependencies, default_user=user),
+        membership=build_membership(text.membership),
+        certificates=build_certificate_settings(text.certificates, members[0].ports),
+        drain=text.drain.to_drain_settings() if text.drain else None,
     )
 
 
-def _built(text: ProcessText, shared: EnvironmentDescription) -> EnvironmentDescription:
+def _build_description(text: ProcessText, shared: EnvironmentDescription) -> EnvironmentDescription:
     """Complete the shared environment description with the programs and isolation settings of local processes."""
-    return structs.replace(built_programs(text, shared), network=_network(text), clock=text.clock or "", disk=text.disk or 0)
+    return structs.replace(
+        build_programs(text, shared), network=_build_network_settings(text), clock=text.clock or "", disk=text.disk or 0
+    )
 
 
-def _network(text: ProcessText) -> Network | None:
+def _build_network_settings(text: ProcessText) -> NetworkSettings | None:
     if text.network is None:
         return None
-    return Network() if isinstance(text.network, str) else filled(Network, text.network)
+    return NetworkSettings() if isinstance(text.network, str) else build_value(NetworkSettings, text.network)
 
 
-def lint_programs(text: ProcessText, description: EnvironmentDescription, at: At) -> None:
+def lint_programs(text: ProcessText, description: EnvironmentDescription, at: Location) -> None:
     """Report problems in how members, clients and dependencies are started."""
     lint_members(text, description, at)
-    lint_member_keys(text, description, at, unfit=("host",))
+    lint_member_keys(text, description, at, unsupported=("host",))
     lint_ports(text, description, at, numbered=False)
-    known, binaries = known_in(description), frozenset(description.binaries)
-    lint_command(text.command or (), at=at.below("command"), known=known, binaries=binaries)
+    known, binaries = template_names_of(description), frozenset(description.binaries)
+    lint_command(text.command or (), at=at.child("command"), known=known, binaries=binaries)
     lint_files(text.files, at=at, known=known)
-    for place, member, built in own_texts(text, description, at):
-        own = replace(known, ports=frozenset(built.ports))
-        lint_command(member.command or (), at=place.below("command"), known=own, binaries=binaries)
-        lint_files(member.files, at=place, known=own)
+    for place, member, built in members_with_overrides(text, description, at):
+        member_known = replace(known, ports=frozenset(built.ports))
+        lint_command(member.command or (), at=place.child("command"), known=member_known, binaries=binaries)
+        lint_files(member.files, at=place, known=member_known)
     for number, log in enumerate(description.logs):
-        if UNSAFE.search(log):
+        if UNSAFE_PATH.search(log):
             hint = "use a path inside the member's directory, such as data/extra.log"
-            at.below("logs", number).say("MC121", f"{log!r} may be outside the member's directory", hint=hint)
+            at.child("logs", number).report("MC121", f"{log!r} may be outside the member's directory", hint=hint)
     lint_certificates(description, at)
     lint_clients(text, description, at)
     lint_dependencies(text, description, at)
     lint_users(text, at, description)
 
 
-def _lint(text: ProcessText, description: EnvironmentDescription, at: At) -> None:
+def _lint_description(text: ProcessText, description: EnvironmentDescription, at: Location) -> None:
     """Report problems that are specific to a process environment."""
     lint_programs(text, description, at)
     _lint_missing_commands(text, description, at)
     _lint_network(description, at)
 
 
-def _lint_missing_commands(text: ProcessText, description: EnvironmentDescription, at: At) -> None:
+def _lint_missing_commands(text: ProcessText, description: EnvironmentDescription, at: Location) -> None:
     """Report members and dependencies that have no command."""
     hint = "command: [program, argument, …]"
-    own = list(own_texts(text, description, at))
-    if text.command is None and not own:
-        at.below("kind").say("MC122", "members of kind: process need a command", hint=hint)
-    for number, member in enumerate(description.members if own else ()):
+    overrides = list(members_with_overrides(text, description, at))
+    if text.command is None and not overrides:
+        at.child("kind").report("MC122", "members of kind: process need a command", hint=hint)
+    for number, member in enumerate(description.members if overrides else ()):
         if not member.command:
-            at.below("members", number).say("MC122", f"the member {member.name} has no command", hint="add `command:`")
+            at.child("members", number).report("MC122", f"the member {member.name} has no command", hint="add `command:`")
     for number, dependency in enumerate(description.dependencies):
         if not dependency.command:
-            at.below("dependencies", number, "name").say("MC122", f"the dependency {dependency.name} has no command", hint=hint)
+            at.child("dependencies", number, "name").report(
+                "MC122", f"the dependency {dependency.name} has no command", hint=hint
+            )
 
 
-def _lint_network(description: EnvironmentDescription, at: At) -> None:
+def _lint_network(description: EnvironmentDescription, at: Location) -> None:
     """Report names, metrics settings and addresses that cannot work in an isolated network."""
     if description.network is None:
         return
-    if SWITCH in {one.name for one in description.everyone}:
-        at.below("network").say(
+    if SWITCH in {program.name for program in description.all_programs}:
+        at.child("network").report(
             "MC110", f"the name {SWITCH!r} is reserved for the isolated network's own process", hint="rename it", of_key=True
         )
     if description.metrics is not None and description.metrics.external is not None:
-        said = "an external server cannot scrape members in an isolated network"
-        at.below("metrics").say("MC122", said, hint="scrape them directly: metrics: {url: …}", of_key=True)
-    lint_loopback(description, at.below("network"))
+        message = "an external server cannot scrape members in an isolated network"
+        at.child("metrics").report("MC122", message, hint="scrape them directly: metrics: {url: …}", of_key=True)
+    lint_loopback(description, at.child("network"))
 
 
-DOCUMENT: Final = KindDocument(
-    summary="the members are processes on this machine", grammar=ProcessText, build=_built, lint=_lint
+DOCUMENT: Final = KindFileFormat(
+    summary="the members are processes on this machine", grammar=ProcessText, build=_build_description, lint=_lint_description
 )

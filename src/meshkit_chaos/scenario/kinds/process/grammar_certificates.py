@@ -4,45 +4,49 @@ from __future__ import annotations
 
 from typing import Annotated, Literal
 
-from meshkit_chaos.scenario.certificates import FILES, Certificates
-from meshkit_chaos.scenario.filling import listed
-from meshkit_chaos.scenario.grammar_marks import Field
-from meshkit_chaos.scenario.grammar_model import Strict
-from meshkit_chaos.scenario.grammar_values import Identifier, Line, Span, key
+from meshkit_chaos.config.annotations import Field
+from meshkit_chaos.config.field_defaults import as_list_field
+from meshkit_chaos.config.field_types import Identifier, Line, PositiveDuration, optional_key
+from meshkit_chaos.config.strict_model import StrictModel
+from meshkit_chaos.scenario.certificates import DEFAULT_FILES, CertificateSettings
 
-MOST_NAMES = 50
+MAX_NAMES = 50
 
 
-class CertificateFilesText(Strict):
+class CertificateFilesText(StrictModel):
     """The paths of a member's PEM files, relative to its directory. Only the member's user can read them."""
 
-    cert: Line | None = key("The path of the member's certificate, available as `${certificate.cert}`.", default=FILES["cert"])
-    key_file: Line | None = key(
-        "The path of the member's private key, available as `${certificate.key}`.", default=FILES["key"], alias="key"
+    cert: Line | None = optional_key(
+        "The path of the member's certificate, available as `${certificate.cert}`.", default=DEFAULT_FILES["cert"]
     )
-    authority: Line | None = key(
+    key_file: Line | None = optional_key(
+        "The path of the member's private key, available as `${certificate.key}`.", default=DEFAULT_FILES["key"], alias="key"
+    )
+    authority: Line | None = optional_key(
         "The path of the certificate authority that the member should trust, available as `${certificate.authority}`.",
-        default=FILES["authority"],
+        default=DEFAULT_FILES["authority"],
     )
 
 
-class CertificatesText(Strict):
+class CertificatesText(StrictModel):
     """TLS certificates from a temporary certificate authority. Members, clients and probes each get their own."""
 
-    port: Identifier | None = key(
+    port: Identifier | None = optional_key(
         "The port on which members serve their certificates with implicit TLS. The tool checks the served certificate there. "
         "Required if members have several ports.",
         examples=["client"],
     )
-    names: Annotated[list[Line], Field(max_length=MOST_NAMES)] | None = key(
+    names: Annotated[list[Line], Field(max_length=MAX_NAMES)] | None = optional_key(
         "Additional names and addresses for each certificate, besides the member's name and address. May contain templates.",
-        listed(Certificates.names),
+        as_list_field(CertificateSettings.names),
         examples=[["${member.name}.mesh.internal"]],
     )
-    lifetime: Span | None = key("How long the certificates are valid.", Certificates.lifetime)
-    key_kind: Literal["ec", "rsa"] | None = key("The key type: P-256, or RSA with 2048 bits.", Certificates.key, alias="key")
-    files: CertificateFilesText | None = key("The paths of a member's certificate files.")
-    reload: Literal["hup", "usr1", "usr2"] | None = key(
+    lifetime: PositiveDuration | None = optional_key("How long the certificates are valid.", CertificateSettings.lifetime)
+    key_kind: Literal["ec", "rsa"] | None = optional_key(
+        "The key type: P-256, or RSA with 2048 bits.", CertificateSettings.key, alias="key"
+    )
+    files: CertificateFilesText | None = optional_key("The paths of a member's certificate files.")
+    reload: Literal["hup", "usr1", "usr2"] | None = optional_key(
         "The signal that makes a member reload its certificate files. Omit it if members reload the files automatically, or "
         "read them only at startup.",
         examples=["hup"],

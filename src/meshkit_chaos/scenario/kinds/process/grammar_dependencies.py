@@ -2,40 +2,42 @@
 
 from __future__ import annotations
 
+from meshkit_chaos.config.field_types import Identifier, Line, Text, VariableName, optional_key, required_key
+from meshkit_chaos.config.strict_model import StrictModel
 from meshkit_chaos.scenario.environment import DependencyDescription
-from meshkit_chaos.scenario.grammar_checks import ArgumentList
-from meshkit_chaos.scenario.grammar_model import Strict
-from meshkit_chaos.scenario.grammar_started import Files, Ports, ReadyText, user_key
-from meshkit_chaos.scenario.grammar_values import Identifier, Line, Text, VariableName, key, needed
+from meshkit_chaos.scenario.grammar.checks import ArgumentList
+from meshkit_chaos.scenario.grammar.member_processes import Files, Ports, ReadyText, user_key
 
-MOST_DEPENDENCIES = 20
+MAX_DEPENDENCIES = 20
 
 
-class DependencyText(Strict):
+class DependencyText(StrictModel):
     """A service that the members depend on, such as a message bus or a database."""
 
-    name: Identifier = needed(
+    name: Identifier = required_key(
         "The name of the dependency. Its metrics get this value in the label `member`.", examples=["store"]
     )
-    command: ArgumentList | None = key(
+    command: ArgumentList | None = optional_key(
         "The dependency's command, as a list of arguments (no shell). May contain templates. Required, except in a simulated "
         "environment.",
         DependencyDescription.command,
     )
-    env: dict[VariableName, Text] | None = key(
+    env: dict[VariableName, Text] | None = optional_key(
         "The dependency's environment variables. May contain templates.", DependencyDescription.env
     )
-    files: Files | None = key(
+    files: Files | None = optional_key(
         "Files to create at deployment, keyed by their path in the dependency's directory. May contain templates.",
         DependencyDescription.files,
     )
-    ports: Ports | None = key(
+    ports: Ports | None = optional_key(
         "The names of the ports that the dependency needs. Its own settings refer to them as `${member.port.NAME}`, and "
         "others as `${dependency.store.port.NAME}`.",
         examples=[["client"]],
     )
-    metrics: Line | None = key("The URL of the dependency's metrics. May contain templates.", DependencyDescription.metrics)
-    ready: ReadyText | None = key(
+    metrics: Line | None = optional_key(
+        "The URL of the dependency's metrics. May contain templates.", DependencyDescription.metrics
+    )
+    ready: ReadyText | None = optional_key(
         "The dependency's readiness check. Without it, the deployment does not wait for the dependency."
     )
     user: Line | None = user_key("this dependency runs, instead of the common user")

@@ -5,19 +5,19 @@ from __future__ import annotations
 import re
 from typing import Final
 
+from meshkit_chaos.config.problem_collector import Location
 from meshkit_chaos.scenario.checks import lint_template
-from meshkit_chaos.scenario.findings import At
-from meshkit_chaos.scenario.templates import TemplateValues
+from meshkit_chaos.scenario.templates import TemplateNames
 
-UNSAFE: Final = re.compile(r"^[/\\~]|^[A-Za-z]:|(^|[/\\])\.\.?([/\\]|$)|[/\\]$|\\|\$\{")
+UNSAFE_PATH: Final = re.compile(r"^[/\\~]|^[A-Za-z]:|(^|[/\\])\.\.?([/\\]|$)|[/\\]$|\\|\$\{")
 """Matches paths that may lead outside their directory."""
 
 
-def lint_files(files: dict[str, str] | None, *, at: At, known: TemplateValues) -> None:
+def lint_files(files: dict[str, str] | None, *, at: Location, known: TemplateNames) -> None:
     """Report ``files`` entries whose path may leave the member's directory, or whose content has invalid templates."""
     for path, content in (files or {}).items():
-        place = at.below("files", path)
-        if UNSAFE.search(path):
+        place = at.child("files", path)
+        if UNSAFE_PATH.search(path):
             hint = "use a path inside the member's directory, such as conf/mesh.conf"
-            place.say("MC121", f"{path!r} may be outside the member's directory", hint=hint, of_key=True)
+            place.report("MC121", f"{path!r} may be outside the member's directory", hint=hint, of_key=True)
         lint_template(content, at=place, known=known)

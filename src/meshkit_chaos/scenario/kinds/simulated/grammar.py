@@ -2,26 +2,26 @@
 
 from __future__ import annotations
 
+from meshkit_chaos.config.field_defaults import field_default
+from meshkit_chaos.config.field_types import PositiveDuration, optional_key
+from meshkit_chaos.config.strict_model import StrictModel
 from meshkit_chaos.scenario.environment import (
     SimulatedMesh,
 )
-from meshkit_chaos.scenario.filling import usual
-from meshkit_chaos.scenario.grammar_lease import LeaseText
-from meshkit_chaos.scenario.grammar_model import Strict
-from meshkit_chaos.scenario.grammar_values import Span, key
+from meshkit_chaos.scenario.grammar.simulated_lease import LeaseText
 from meshkit_chaos.scenario.kinds.process.grammar import ProcessText
 
 
-class SimulatedText(Strict):
+class SimulatedText(StrictModel):
     """The behaviour of a simulated system, which runs in virtual time."""
 
-    election: Span | None = key(
+    election: PositiveDuration | None = optional_key(
         "How long the simulated system has no leader after it loses one. With a lease, this time starts when the lease "
         "expires, and the default is zero.",
-        default=usual(SimulatedMesh.election),
+        default=field_default(SimulatedMesh.election),
     )
-    rejoin: Span | None = key("How long a restarted member takes to rejoin.", SimulatedMesh.rejoin)
-    lease: LeaseText | None = key(
+    rejoin: PositiveDuration | None = optional_key("How long a restarted member takes to rejoin.", SimulatedMesh.rejoin)
+    lease: LeaseText | None = optional_key(
         "Simulate leadership by a lease. The outage after a crash then depends on when in the lease cycle the crash happens.",
         examples=[{"for": "8s", "renewed": "5s"}],
     )
@@ -30,4 +30,4 @@ class SimulatedText(Strict):
 class SimulationText(ProcessText):
     """An environment file of `kind: simulated`. It accepts the keys of `kind: process`, so one file can serve both."""
 
-    simulated: SimulatedText | None = key("How the simulated system behaves (only `kind: simulated`).")
+    simulated: SimulatedText | None = optional_key("How the simulated system behaves (only `kind: simulated`).")

@@ -12,7 +12,7 @@ from typing import Final
 import httpx2
 
 from meshkit_chaos.clock import Clock
-from meshkit_chaos.environments.kinds.kubernetes.client.credentials import KubeCredential, cluster_tls, fetch_credential
+from meshkit_chaos.environments.kinds.kubernetes.client.credentials import KubeCredential, build_tls_context, fetch_credential
 from meshkit_chaos.environments.kinds.kubernetes.client.kubeconfig import KubeContext
 from meshkit_chaos.errors import EnvironmentProblem
 
@@ -46,44 +46,46 @@ class ApiConnection:
 
         Raises httpx2.HTTPError, or EnvironmentProblem if the credentials cannot be obtained.
         """
-        credential = await self._current()
-        answer = await self._send(credential, method, target, headers=headers, content=content)
-        of_member = _PROXY in target and answer.headers.get("content-type") != "application/json"
-        if answer.status_code != HTTPStatus.UNAUTHORIZED or of_member:
-            return answer
-        await answer.aclose()
-        return await self._send(await self._current(refused=credential), method, target, headers=headers, content=content)
+        credential = await self._valid_credential()
+        response = await self._send_with_credential(credential, method, target, headers=headers, content=content)
+        from_member = _PROXY in target and response.headers.get("content-type") != "application/json"
+        if response.status_code != HTTPStatus.UNAUTHORIZED or from_member:
+            return response
+        await response.aclose()
+        return await self._send_with_credential(
+            await self._valid_credential(rejected=credential), method, target, headers=headers, content=content
+        )
 
-    async def _send(
+    async def _send_with_credential(
         self, credential: KubeCredential, method: str, target: str, *, headers: Mapping[str, str], content: bytes
     ) -> httpx2.Response:
         cluster, user = self.context.cluster, self.context.user
-        who = [("Authorization", credential.authorization), ("Impersonate-User", user.as_user)]
-        who += [("Impersonate-Group", group) for group in user.as_groups]
-        client = self._client(credential.certificate, pod=target.partition(_PROXY)[0] if _PROXY in target else "")
+        auth_headers = [("Authorization", credential.authorization), ("Impersonate-User", user.as_user)]
+        auth_headers += [("Impersonate-Group", group) for group in user.as_groups]
+        client = self._client_for(credential.certificate, pod=target.partition(_PROXY)[0] if _PROXY in target else "")
         request = client.build_request(
             method,
             cluster.server.rstrip("/") + target,
-            headers=[*headers.items(), *((name, value) for name, value in who if value)],
+            headers=[*headers.items(), *((name, value) for name, value in auth_headers if value)],
             content=content,
             extensions={"sni_hostname": cluster.tls_server_name} if cluster.tls_server_name else {},
         )
         return await client.send(request, stream=True)
 
-    async def _current(self, refused: KubeCredential | None = None) -> KubeCredential:
+    async def _valid_credential(self, rejected: KubeCredential | None = None) -> KubeCredential:
         """Return the cached credential, renewing it first if it has expired or is the ``rejected`` one."""
         credential = self._credential
-        if credential is not None and credential is not refused and self._clock.wall_ns() / 1e9 < credential.good_until:
+        if credential is not None and credential is not rejected and self._clock.wall_ns() / 1e9 < credential.expires_at:
             return credential
         if self._renewal is None or self._renewal.done():
-            self._renewal = asyncio.create_task(self._renew())
+            self._renewal = asyncio.create_task(self._renew_credential())
         return await asyncio.shield(self._renewal)  # a plugin outlasts the scrape that first needs it
 
-    async def _renew(self) -> KubeCredential:
+    async def _renew_credential(self) -> KubeCredential:
         self._credential = await fetch_credential(self.context, now=self._clock.wall_ns() / 1e9)
         return self._credential
 
-    def _client(self, certificate: bytes, *, pod: str) -> httpx2.AsyncClient:
+    def _client_for(self, certificate: bytes, *, pod: str) -> httpx2.AsyncClient:
         """Return the cached HTTP client for a client certificate and a pod.
 
         A certificate is bound to its connections, so a renewed certificate needs new ones. Each pod has its own connections, so
@@ -93,7 +95,7 @@ class ApiConnection:
             cluster = self.context.cluster
             try:
                 self._clients[certificate, pod] = httpx2.AsyncClient(
-                    verify=cluster_tls(cluster, certificate),
+                    verify=build_tls_context(cluster, certificate),
                     proxy=cluster.proxy_url or None,
                     trust_env=httpx2.URL(cluster.server).host not in {"localhost", "127.0.0.1", "::1"},  # as kubectl does
                     headers={"User-Agent": "meshkit-chaos"},

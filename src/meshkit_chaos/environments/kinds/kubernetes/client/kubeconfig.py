@@ -17,8 +17,8 @@ from msgspec import Struct, field, structs
 
 from meshkit_chaos.errors import CannotRun
 
-POD_ACCOUNT: Final = Path("/var/run/secrets/kubernetes.io/serviceaccount")
-_LOOK: Final = "check the file with `kubectl config view`"
+SERVICE_ACCOUNT_DIR: Final = Path("/var/run/secrets/kubernetes.io/serviceaccount")
+_CHECK_HINT: Final = "check the file with `kubectl config view`"
 T = TypeVar("T")
 
 
@@ -78,7 +78,7 @@ class KubeContext(Struct, frozen=True, kw_only=True):
     user: UserEntry
 
     @property
-    def inside(self) -> bool:
+    def in_cluster(self) -> bool:
         """Whether this process runs inside the context's cluster."""
         return not self.name
 
@@ -88,7 +88,7 @@ class _ContextEntry(Struct, frozen=True):
     user: str = ""
 
 
-class _File(Struct, frozen=True, rename="kebab"):
+class _KubeconfigFile(Struct, frozen=True, rename="kebab"):
     """One kubeconfig file. Entries are validated only when selected, so a broken entry of another cluster is harmless."""
 
     current_context: str = ""
@@ -99,37 +99,37 @@ class _File(Struct, frozen=True, rename="kebab"):
 
 def kubeconfig_paths(variables: Mapping[str, str]) -> tuple[Path, ...]:
     """Return the kubeconfig files to read: the paths in ``KUBECONFIG``, or else ``~/.kube/config``."""
-    named = [Path(path).absolute() for path in variables.get("KUBECONFIG", "").split(os.pathsep) if path]
-    return tuple(named) or (Path(variables.get("HOME", "/")) / ".kube" / "config",)
+    listed = [Path(path).absolute() for path in variables.get("KUBECONFIG", "").split(os.pathsep) if path]
+    return tuple(listed) or (Path(variables.get("HOME", "/")) / ".kube" / "config",)
 
 
-def load_context(name: str, variables: Mapping[str, str], *, account: Path = POD_ACCOUNT) -> KubeContext:
+def load_context(name: str, variables: Mapping[str, str], *, account: Path = SERVICE_ACCOUNT_DIR) -> KubeContext:
     """Load the named kubeconfig context, or the current one. With several files, the first definition wins."""
     paths = kubeconfig_paths(variables)
-    files = [(path, _read(path)) for path in paths if os.path.exists(path)]  # noqa: PTH110  # Path.exists raises if HOME is unreadable
+    files = [(path, _read_kubeconfig(path)) for path in paths if os.path.exists(path)]  # noqa: PTH110  # Path.exists raises if HOME is unreadable
     if not files and not name and "KUBERNETES_SERVICE_HOST" in variables:
-        return _of_pod(variables, account)
+        return _in_cluster_context(variables, account)
     if not files:
         hint = "set KUBECONFIG; inside a pod, remove `context` to use the pod's service account"
         raise CannotRun(f"there is no kubeconfig at {', '.join(map(str, paths))}", hint=hint)
     name = name or next((file.current_context for _, file in files if file.current_context), "")
     if not name:
         raise CannotRun(f"{files[0][0]} has no current context", hint="set `context` in the environment file")
-    context, _ = _entry(files, "context", name, _ContextEntry)
-    cluster, folder = _entry(files, "cluster", context.cluster, ClusterEntry)
+    context, _ = _find_entry(files, "context", name, _ContextEntry)
+    cluster, folder = _find_entry(files, "cluster", context.cluster, ClusterEntry)
     cluster = structs.replace(
         cluster,
         server=cluster.server if "://" in cluster.server else f"https://{cluster.server}",
-        certificate_authority=_beside(folder, cluster.certificate_authority),
+        certificate_authority=_resolve_path(folder, cluster.certificate_authority),
     )
-    user = _anchored(*_entry(files, "user", context.user, UserEntry)) if context.user else UserEntry()
+    user = _with_absolute_paths(*_find_entry(files, "user", context.user, UserEntry)) if context.user else UserEntry()
     if user.auth_provider is not None:
         hint = "use an exec plugin instead: kubelogin for OIDC and Azure, gke-gcloud-auth-plugin for Google"
         raise CannotRun(f"the user {context.user!r} of the kubeconfig has an auth-provider, which is deprecated", hint=hint)
     return KubeContext(name=name, cluster=cluster, user=user)
 
 
-def _of_pod(variables: Mapping[str, str], account: Path) -> KubeContext:
+def _in_cluster_context(variables: Mapping[str, str], account: Path) -> KubeContext:
     """Build the context for the service account of the pod that this process runs in."""
     host, port = variables["KUBERNETES_SERVICE_HOST"], variables.get("KUBERNETES_SERVICE_PORT", "443")
     server = f"https://[{host}]:{port}" if ":" in host else f"https://{host}:{port}"
@@ -137,53 +137,55 @@ def _of_pod(variables: Mapping[str, str], account: Path) -> KubeContext:
     return KubeContext(name="", cluster=cluster, user=UserEntry(token_file=str(account / "token")))
 
 
-def _read(path: Path) -> _File:
+def _read_kubeconfig(path: Path) -> _KubeconfigFile:
     try:
-        return msgspec.convert(_without_nulls(yaml.safe_load(path.read_bytes()) or {}), _File)
+        return msgspec.convert(_without_nulls(yaml.safe_load(path.read_bytes()) or {}), _KubeconfigFile)
     except OSError as error:
         raise CannotRun(f"the kubeconfig {path} cannot be read: {error.strerror}", hint="check KUBECONFIG") from None
     except (yaml.YAMLError, RecursionError) as error:
         mark = getattr(error, "problem_mark", None)
-        raise CannotRun(f"the kubeconfig {path}{f':{mark.line + 1}' if mark else ''} is not valid YAML", hint=_LOOK) from None
+        raise CannotRun(
+            f"the kubeconfig {path}{f':{mark.line + 1}' if mark else ''} is not valid YAML", hint=_CHECK_HINT
+        ) from None
     except msgspec.ValidationError as error:
-        raise CannotRun(f"{path} is not a valid kubeconfig: {error}", hint=_LOOK) from None
+        raise CannotRun(f"{path} is not a valid kubeconfig: {error}", hint=_CHECK_HINT) from None
 
 
 def _without_nulls(value: Any) -> Any:
     """Remove null values from mappings recursively, because kubectl writes ``env: null`` for unset fields."""
     if isinstance(value, dict):
-        return {key: _without_nulls(below) for key, below in value.items() if below is not None}
-    return [_without_nulls(below) for below in value] if isinstance(value, list) else value
+        return {key: _without_nulls(child) for key, child in value.items() if child is not None}
+    return [_without_nulls(child) for child in value] if isinstance(value, list) else value
 
 
-def _entry(files: Sequence[tuple[Path, _File]], section: str, name: str, shape: type[T]) -> tuple[T, Path]:
+def _find_entry(files: Sequence[tuple[Path, _KubeconfigFile]], section: str, name: str, entry_type: type[T]) -> tuple[T, Path]:
     """Return the first cluster, user or context with this name, and the directory that its paths are relative to."""
     entries = [(path, entry) for path, file in files for entry in getattr(file, f"{section}s")]
     for path, entry in entries:
         if entry.get("name") == name:
             try:
-                return msgspec.convert(entry.get(section, {}), shape), path.parent
+                return msgspec.convert(entry.get(section, {}), entry_type), path.parent
             except msgspec.ValidationError as error:
-                raise CannotRun(f"the {section} {name!r} in {path} cannot be used: {error}", hint=_LOOK) from None
+                raise CannotRun(f"the {section} {name!r} in {path} cannot be used: {error}", hint=_CHECK_HINT) from None
     known = ", ".join(sorted({str(entry.get("name")) for _, entry in entries})) or "none"
     raise CannotRun(
         f"there is no {section} {name!r} in {', '.join(str(path) for path, _ in files)}", hint=f"available: {known}"
     )
 
 
-def _anchored(user: UserEntry, folder: Path) -> UserEntry:
+def _with_absolute_paths(user: UserEntry, folder: Path) -> UserEntry:
     plugin = user.plugin
     if plugin is not None and os.sep in plugin.command:
-        plugin = structs.replace(plugin, command=_beside(folder, plugin.command))
+        plugin = structs.replace(plugin, command=_resolve_path(folder, plugin.command))
     return structs.replace(
         user,
-        client_certificate=_beside(folder, user.client_certificate),
-        client_key=_beside(folder, user.client_key),
-        token_file=_beside(folder, user.token_file),
+        client_certificate=_resolve_path(folder, user.client_certificate),
+        client_key=_resolve_path(folder, user.client_key),
+        token_file=_resolve_path(folder, user.token_file),
         plugin=plugin,
     )
 
 
-def _beside(folder: Path, path: str) -> str:
+def _resolve_path(folder: Path, path: str) -> str:
     """Return the path resolved against a directory, or "" if the path is empty."""
     return str(folder / path) if path else ""

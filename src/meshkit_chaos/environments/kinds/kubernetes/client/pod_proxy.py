@@ -12,15 +12,15 @@ from typing import Final
 
 import httpx2
 
-from meshkit_chaos.environments.kinds.kubernetes.client.api import status_message
+from meshkit_chaos.environments.kinds.kubernetes.client.api import parse_status_message
 from meshkit_chaos.environments.kinds.kubernetes.client.connection import ApiConnection
 from meshkit_chaos.environments.kinds.kubernetes.client.resources import PODS
 from meshkit_chaos.errors import EnvironmentProblem
-from meshkit_chaos.network.stopwatch import instrument_failed
+from meshkit_chaos.network.request_stopwatch import report_tool_failure
 
-_OF_ONE_HOP: Final = frozenset({"host", "connection", "content-length", "transfer-encoding"})
-_ABOUT_THE_SERVER: Final = frozenset({401, 403, 429, 504})
-_SHORT: Final = 65536
+_HOP_BY_HOP_HEADERS: Final = frozenset({"host", "connection", "content-length", "transfer-encoding"})
+_API_SERVER_STATUSES: Final = frozenset({401, 403, 429, 504})
+_SHORT_BODY_BYTES: Final = 65536
 _LINGER_S: Final = 3
 
 
@@ -34,32 +34,32 @@ class PodProxy:
     async def send(self, namespace: str, pod: str, request: httpx2.Request) -> httpx2.Response:
         """Return the pod's response. An error from the API server itself is raised as a connection failure."""
         target = PODS.path(namespace, f"{pod}:{request.url.port or 80}", "proxy") + request.url.raw_path.decode()
-        asking = asyncio.create_task(self._ask(target, request))
+        pending = asyncio.create_task(self._forward(target, request))
         try:
-            return await asyncio.shield(asking)
+            return await asyncio.shield(pending)
         except asyncio.CancelledError:
-            draining = asyncio.create_task(_drain(asking))
+            draining = asyncio.create_task(_drain(pending))
             self._abandoned.add(draining)
             draining.add_done_callback(self._abandoned.discard)
             raise
 
-    async def _ask(self, target: str, request: httpx2.Request) -> httpx2.Response:
+    async def _forward(self, target: str, request: httpx2.Request) -> httpx2.Response:
         """Send a request to a proxy path of the API server, and read the response completely if it is short."""
-        headers = {name: value for name, value in request.headers.items() if name not in _OF_ONE_HOP}
+        headers = {name: value for name, value in request.headers.items() if name not in _HOP_BY_HOP_HEADERS}
         try:
-            answer = await self._connection.send(request.method, target, headers=headers, content=await request.aread())
+            response = await self._connection.send(request.method, target, headers=headers, content=await request.aread())
         except (httpx2.HTTPError, EnvironmentProblem) as error:  # an unresponsive pod yields a status instead
-            instrument_failed(f"the API server failed: {str(error) or type(error).__name__}")
+            report_tool_failure(f"the API server failed: {str(error) or type(error).__name__}")
             raise
-        if int(answer.headers.get("content-length", _SHORT)) >= _SHORT:
-            return answer
-        async with contextlib.aclosing(answer):
-            body = b"".join([piece async for piece in answer.aiter_raw()])
-        if answer.is_error and (said := status_message(body)):
-            if answer.status_code in _ABOUT_THE_SERVER:
-                instrument_failed(f"the API server rejected the request: {said}")
-            raise httpx2.ConnectError(said, request=request)
-        return httpx2.Response(answer.status_code, stream=httpx2.ByteStream(body), headers=answer.headers)
+        if int(response.headers.get("content-length", _SHORT_BODY_BYTES)) >= _SHORT_BODY_BYTES:
+            return response
+        async with contextlib.aclosing(response):
+            body = b"".join([piece async for piece in response.aiter_raw()])
+        if response.is_error and (message := parse_status_message(body)):
+            if response.status_code in _API_SERVER_STATUSES:
+                report_tool_failure(f"the API server rejected the request: {message}")
+            raise httpx2.ConnectError(message, request=request)
+        return httpx2.Response(response.status_code, stream=httpx2.ByteStream(body), headers=response.headers)
 
     async def close(self) -> None:
         await asyncio.sleep(0)  # a task that has not started would not pass on its cancellation
@@ -68,9 +68,9 @@ class PodProxy:
         await asyncio.gather(*self._abandoned, return_exceptions=True)
 
 
-async def _drain(asking: asyncio.Task[httpx2.Response]) -> None:
+async def _drain(pending: asyncio.Task[httpx2.Response]) -> None:
     """Read and discard the response to a cancelled request, so that its connection can be reused."""
     with contextlib.suppress(OSError, httpx2.HTTPError, EnvironmentProblem):
-        async with asyncio.timeout(_LINGER_S), contextlib.aclosing(await asking) as answer:
-            async for _ in answer.aiter_raw():
+        async with asyncio.timeout(_LINGER_S), contextlib.aclosing(await pending) as response:
+            async for _ in response.aiter_raw():
                 pass

@@ -20,23 +20,23 @@ from wsproto import ConnectionType
 from wsproto.connection import Connection
 from wsproto.events import BytesMessage, CloseConnection, Ping
 
-from meshkit_chaos.environments.kinds.kubernetes.client.api import ApiRefusal
+from meshkit_chaos.environments.kinds.kubernetes.client.api import ApiError
 from meshkit_chaos.environments.kinds.kubernetes.client.connection import ApiConnection
 from meshkit_chaos.environments.kinds.kubernetes.client.resources import PODS
 from meshkit_chaos.errors import EnvironmentProblem
-from meshkit_chaos.network.lab import Streams
-from meshkit_chaos.network.stopwatch import instrument_failed, instrument_time
+from meshkit_chaos.network.isolated_network import Streams
+from meshkit_chaos.network.request_stopwatch import pause_stopwatch, report_tool_failure
 
 PROTOCOL: Final = "v4.channel.k8s.io"
-DATA: Final = b"\0"
-ERROR: Final = b"\1"
-_PIECE: Final = 65536
-_ABOUT_THE_POD: Final = frozenset({HTTPStatus.BAD_REQUEST, HTTPStatus.NOT_FOUND})
-_POD_IS_GONE: Final = ("sandbox", "not found", "not running")
+DATA_CHANNEL: Final = b"\0"
+ERROR_CHANNEL: Final = b"\1"
+_CHUNK_BYTES: Final = 65536
+_POD_GONE_STATUSES: Final = frozenset({HTTPStatus.BAD_REQUEST, HTTPStatus.NOT_FOUND})
+_POD_GONE_MESSAGES: Final = ("sandbox", "not found", "not running")
 """Errors of the container runtime, which the kubelet passes on with status 500."""
 
 
-class _NoTunnel(ConnectionError):
+class _TunnelUnavailable(ConnectionError):
     """The API server or the kubelet failed to open a port-forward, so the state of the pod is unknown."""
 
 
@@ -53,15 +53,15 @@ class PortForwarder:
         If nothing listens on the port, the error is raised only by the first read.
         """
         try:
-            with instrument_time(f"the port-forward to {pod}"):
-                answer = await self._upgrade(namespace, pod, port)
-        except _NoTunnel as error:
-            instrument_failed(str(error))
+            with pause_stopwatch(f"the port-forward to {pod}"):
+                response = await self._upgrade(namespace, pod, port)
+        except _TunnelUnavailable as error:
+            report_tool_failure(str(error))
             raise
         near, far = socket.socketpair()
         far.setblocking(False)
-        tunnel = _Tunnel(answer, far)
-        task = asyncio.create_task(tunnel.carry())
+        tunnel = _Tunnel(response, far)
+        task = asyncio.create_task(tunnel.relay())
         self._tunnels.add(task)
         task.add_done_callback(self._tunnels.discard)
         reader, writer = await asyncio.open_connection(sock=near)
@@ -84,15 +84,15 @@ class PortForwarder:
             "Sec-WebSocket-Protocol": PROTOCOL,
         }
         try:
-            answer = await self._connection.send("GET", target, headers=headers)
-            if answer.status_code == HTTPStatus.SWITCHING_PROTOCOLS:
-                return answer
-            await answer.aread()
+            response = await self._connection.send("GET", target, headers=headers)
+            if response.status_code == HTTPStatus.SWITCHING_PROTOCOLS:
+                return response
+            await response.aread()
         except (httpx2.HTTPError, EnvironmentProblem) as error:
-            raise _NoTunnel(f"the port-forward failed: {str(error) or type(error).__name__}") from None
-        refusal = ApiRefusal("a port-forward", answer)
-        pod_is_gone = refusal.status in _ABOUT_THE_POD or any(words in refusal.said for words in _POD_IS_GONE)
-        raise (ConnectionRefusedError if pod_is_gone else _NoTunnel)(refusal.message)
+            raise _TunnelUnavailable(f"the port-forward failed: {str(error) or type(error).__name__}") from None
+        rejection = ApiError("a port-forward", response)
+        pod_is_gone = rejection.status in _POD_GONE_STATUSES or any(words in rejection.said for words in _POD_GONE_MESSAGES)
+        raise (ConnectionRefusedError if pod_is_gone else _TunnelUnavailable)(rejection.message)
 
     async def close(self) -> None:
         for task in self._tunnels:
@@ -106,36 +106,36 @@ class _Tunnel:
     ``reader`` is the caller's stream, which receives any error.
     """
 
-    def __init__(self, answer: httpx2.Response, far: socket.socket) -> None:
-        self._answer, self._far = answer, far
-        self._stream: httpcore2.AsyncNetworkStream = answer.extensions["network_stream"]
+    def __init__(self, response: httpx2.Response, far: socket.socket) -> None:
+        self._response, self._far = response, far
+        self._stream: httpcore2.AsyncNetworkStream = response.extensions["network_stream"]
         self._frames = Connection(ConnectionType.CLIENT)
         self._writing = asyncio.Lock()
         self._loop = asyncio.get_running_loop()
-        self._begun: set[bytes] = set()
-        self._answered = False
+        self._started_channels: set[bytes] = set()
+        self._received_data = False
         self.reader: asyncio.Future[asyncio.StreamReader] = self._loop.create_future()
 
-    async def carry(self) -> None:
+    async def relay(self) -> None:
         """Copy data in both directions until one side ends, then close both."""
-        ways = [asyncio.create_task(self._to_pod()), asyncio.create_task(self._from_pod())]
+        tasks = [asyncio.create_task(self._copy_to_pod()), asyncio.create_task(self._copy_from_pod())]
         try:
-            await asyncio.wait(ways, return_when=asyncio.FIRST_COMPLETED)
+            await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
         finally:
-            for way in ways:
-                way.cancel()
+            for task in tasks:
+                task.cancel()
             with self._far:
-                await asyncio.gather(*ways, return_exceptions=True)  # on any failure, the caller sees the connection end
-            await self._answer.aclose()
+                await asyncio.gather(*tasks, return_exceptions=True)  # on any failure, the caller sees the connection end
+            await self._response.aclose()
 
-    async def _to_pod(self) -> None:
-        while piece := await self._loop.sock_recv(self._far, _PIECE):
-            await self._write(self._frames.send(BytesMessage(DATA + piece)))
+    async def _copy_to_pod(self) -> None:
+        while chunk := await self._loop.sock_recv(self._far, _CHUNK_BYTES):
+            await self._write(self._frames.send(BytesMessage(DATA_CHANNEL + chunk)))
 
-    async def _from_pod(self) -> None:
+    async def _copy_from_pod(self) -> None:
         message = b""
-        while piece := await self._stream.read(_PIECE):
-            self._frames.receive_data(piece)
+        while chunk := await self._stream.read(_CHUNK_BYTES):
+            self._frames.receive_data(chunk)
             for event in self._frames.events():
                 if isinstance(event, CloseConnection):
                     return
@@ -149,13 +149,13 @@ class _Tunnel:
 
     async def _deliver(self, channel: bytes, data: bytes) -> None:
         """Pass one WebSocket message to the caller: data to its socket, or an error to its reader."""
-        if channel not in self._begun:
-            self._begun.add(channel)
+        if channel not in self._started_channels:
+            self._started_channels.add(channel)
             data = data[2:]
-        if data and channel == DATA:
-            self._answered = True
+        if data and channel == DATA_CHANNEL:
+            self._received_data = True
             await self._loop.sock_sendall(self._far, data)
-        elif data and not self._answered:  # a later error would discard data that is still unread
+        elif data and not self._received_data:  # a later error would discard data that is still unread
             (await self.reader).set_exception(ConnectionRefusedError(data.decode(errors="replace")))
 
     async def _write(self, data: bytes) -> None:

@@ -7,7 +7,7 @@ from datetime import UTC, datetime
 from typing import Any, Final
 from urllib.parse import quote
 
-Object = dict[str, Any]
+KubeObject = dict[str, Any]
 
 
 @dataclass(frozen=True, slots=True)
@@ -23,12 +23,12 @@ class ApiResource:
         """The API group, which is empty for core resources."""
         return self.version.rpartition("/")[0]
 
-    def path(self, namespace: str = "", name: str = "", below: str = "") -> str:
+    def path(self, namespace: str = "", name: str = "", subresource: str = "") -> str:
         """Return the API path of the collection, of one named object, or of an object's subresource."""
-        parts = (*(("namespaces", namespace) if namespace else ()), self.plural, name, below)
+        parts = (*(("namespaces", namespace) if namespace else ()), self.plural, name, subresource)
         return "/".join((group_path(self.version), *(quote(part, safe=":") for part in parts if part)))
 
-    def new(self, metadata: Object, **fields: object) -> Object:
+    def new(self, metadata: KubeObject, **fields: object) -> KubeObject:
         """Return a new object of this resource type, with the given metadata and top-level fields."""
         return {"apiVersion": self.version, "kind": self.kind, "metadata": metadata, **fields}
 
@@ -53,25 +53,25 @@ WORKLOADS: Final = {
 }
 
 
-def at(found: Any, path: str, default: Any = None) -> Any:
+def dig(value: Any, path: str, default: Any = None) -> Any:
     """Return the value at a dotted path such as ``status.podIP``, or the default if it is missing.
 
     The API server omits empty fields.
     """
     for key in path.split("."):
-        found = found.get(key) if isinstance(found, dict) else None
-    return default if found is None else found
+        value = value.get(key) if isinstance(value, dict) else None
+    return default if value is None else value
 
 
-def name_of(found: Object) -> str:
+def name_of(obj: KubeObject) -> str:
     """Return an object's ``metadata.name``."""
-    return str(found["metadata"]["name"])
+    return str(obj["metadata"]["name"])
 
 
-def timestamp(seconds: float) -> str:
+def format_timestamp(seconds: float) -> str:
     return datetime.fromtimestamp(seconds, UTC).strftime("%Y-%m-%dT%H:%M:%S.%fZ")
 
 
-def seconds_of(stamp: str) -> float:
+def parse_timestamp(stamp: str) -> float:
     """Convert an RFC 3339 timestamp to Unix seconds."""
     return datetime.fromisoformat(stamp).timestamp()

@@ -14,10 +14,10 @@ import jsonschema
 import msgspec
 from msgspec import Meta, Struct
 
-from meshkit_chaos.environments.kinds.kubernetes.client.resources import POD_CHAOS, Object, at
+from meshkit_chaos.environments.kinds.kubernetes.client.resources import POD_CHAOS, KubeObject, dig
+from meshkit_chaos.environments.kinds.kubernetes.cluster_requirements import AccessRight
 from meshkit_chaos.environments.kinds.kubernetes.fake.behaviour import ClusterBehaviour
-from meshkit_chaos.environments.kinds.kubernetes.fake.store import ClusterObjects, StatusFailure
-from meshkit_chaos.environments.kinds.kubernetes.needs import AccessRight
+from meshkit_chaos.environments.kinds.kubernetes.fake.object_store import ObjectStore, StatusFailure
 from meshkit_chaos.errors import CannotRun
 
 ADMINISTRATOR: Final = "admin"
@@ -25,33 +25,33 @@ _SCHEMAS: Final = "kubernetes-json-schema/v1.36.0-local-strict/_definitions.json
 _NAME: Final = re.compile(r"[a-z0-9]([-a-z0-9.]*[a-z0-9])?")
 _LABEL: Final = re.compile(r"([A-Za-z0-9]([-\w.]{0,61}[A-Za-z0-9])?)?", re.ASCII)
 _NUMBER: Final = r"[0-9]+(\.[0-9]+)?"
-_SPAN: Final = rf"{_NUMBER}(ns|us|ms|s|m|h)"
-_BY_WEBHOOK: Final = {
-    "duration": f"({_SPAN})+",
+_DURATION: Final = rf"{_NUMBER}(ns|us|ms|s|m|h)"
+_WEBHOOK_PATTERNS: Final = {
+    "duration": f"({_DURATION})+",
     "bandwidth.rate": "[0-9]+[kmgt]?(bit|bps)",
     **dict.fromkeys(("loss.loss", "duplicate.duplicate", "corrupt.corrupt", "delay.reorder.reorder"), _NUMBER),
 }
-_Span = Annotated[str, Meta(pattern=f"^{_SPAN}$")]
+_DurationText = Annotated[str, Meta(pattern=f"^{_DURATION}$")]
 _Bytes = Annotated[int, Meta(ge=1, lt=2**31)]
 
 
-class _Closed(Struct, forbid_unknown_fields=True, rename="camel"):
+class _StrictSpec(Struct, forbid_unknown_fields=True, rename="camel"):
     """The base for Chaos Mesh specs, which accept only the fields that this tool sends."""
 
 
-class _Selector(_Closed):
+class _Selector(_StrictSpec):
     namespaces: list[str]
     pods: dict[str, list[str]]
 
 
-class _Selection(_Closed):
+class _Selection(_StrictSpec):
     """The part of a Chaos Mesh spec that selects pods."""
 
     mode: Literal["all"]
     selector: _Selector
 
 
-class _Reorder(_Closed):
+class _Reorder(_StrictSpec):
     """The packet reordering settings of a NetworkChaos."""
 
     reorder: str
@@ -59,16 +59,16 @@ class _Reorder(_Closed):
     gap: int
 
 
-class _Delay(_Closed):
+class _Delay(_StrictSpec):
     """The latency settings of a NetworkChaos."""
 
-    latency: _Span
-    jitter: _Span
+    latency: _DurationText
+    jitter: _DurationText
     correlation: str
     reorder: _Reorder | None = None
 
 
-class _Bandwidth(_Closed):
+class _Bandwidth(_StrictSpec):
     """The rate limit settings of a NetworkChaos."""
 
     rate: str
@@ -76,13 +76,13 @@ class _Bandwidth(_Closed):
     limit: _Bytes
 
 
-class _PodFault(_Selection):
+class _PodChaosSpec(_Selection):
     action: Literal["container-kill", "pod-failure"]
     container_names: list[str] = []
     duration: str = ""
 
 
-class _LinkFault(_Selection):
+class _NetworkChaosSpec(_Selection):
     action: Literal["partition", "netem", "delay", "loss", "duplicate", "corrupt", "bandwidth"]
     direction: Literal["to"] = "to"
     target: _Selection | None = None
@@ -95,7 +95,7 @@ class _LinkFault(_Selection):
 
 
 @cache
-def published_schemas() -> dict[tuple[str, str], Object]:
+def load_published_schemas() -> dict[tuple[str, str], KubeObject]:
     """Return the Kubernetes JSON schemas by API version and kind.
 
     The result is cached, because the package's own function rereads the schemas for every object.
@@ -111,59 +111,59 @@ def published_schemas() -> dict[tuple[str, str], Object]:
     }
 
 
-def check_schema(one: Object) -> None:
+def check_schema(obj: KubeObject) -> None:
     """Raise StatusFailure if an object violates its schema or has an unknown field."""
     try:
-        if one["apiVersion"] == POD_CHAOS.version:
-            check_schema({"apiVersion": "v1", "kind": "ConfigMap", "metadata": one["metadata"]})
-            msgspec.convert(one["spec"], _PodFault if one["kind"] == POD_CHAOS.kind else _LinkFault)
+        if obj["apiVersion"] == POD_CHAOS.version:
+            check_schema({"apiVersion": "v1", "kind": "ConfigMap", "metadata": obj["metadata"]})
+            msgspec.convert(obj["spec"], _PodChaosSpec if obj["kind"] == POD_CHAOS.kind else _NetworkChaosSpec)
         else:
-            jsonschema.Draft202012Validator(published_schemas()[one["apiVersion"], one["kind"]]).validate(one)
+            jsonschema.Draft202012Validator(load_published_schemas()[obj["apiVersion"], obj["kind"]]).validate(obj)
     except (jsonschema.ValidationError, msgspec.ValidationError) as error:
-        raise _invalid(one, str(error).partition("\n")[0]) from None
-    labels = at(one, "metadata.labels", {})
-    keys = [key.rpartition("/")[2] for key in (*labels, *at(one, "metadata.annotations", ()))]
-    if not _NAME.fullmatch(at(one, "metadata.name", "any")) or not all(map(_LABEL.fullmatch, (*keys, *labels.values()))):
-        raise _invalid(one, "metadata: its name, a key or a label cannot be one")
+        raise _invalid_object_error(obj, str(error).partition("\n")[0]) from None
+    labels = dig(obj, "metadata.labels", {})
+    keys = [key.rpartition("/")[2] for key in (*labels, *dig(obj, "metadata.annotations", ()))]
+    if not _NAME.fullmatch(dig(obj, "metadata.name", "any")) or not all(map(_LABEL.fullmatch, (*keys, *labels.values()))):
+        raise _invalid_object_error(obj, "metadata: its name, a key or a label cannot be one")
 
 
-def _invalid(one: Object, why: str) -> StatusFailure:
-    return StatusFailure(422, "Invalid", f'{one["kind"]} "{at(one, "metadata.name", "")}" is invalid: {why}')
+def _invalid_object_error(obj: KubeObject, reason: str) -> StatusFailure:
+    return StatusFailure(422, "Invalid", f'{obj["kind"]} "{dig(obj, "metadata.name", "")}" is invalid: {reason}')
 
 
-async def admit(one: Object, behaviour: ClusterBehaviour) -> None:
+async def check_admission(obj: KubeObject, behaviour: ClusterBehaviour) -> None:
     """Run the admission checks for an object that is about to be created. Raises StatusFailure."""
-    check_schema(one)
-    if behaviour.baseline and at(one, "spec.hostPID"):
+    check_schema(obj)
+    if behaviour.baseline and dig(obj, "spec.hostPID"):
         raise StatusFailure(403, "Forbidden", 'the pod violates PodSecurity "baseline:latest": hostPID=true')
-    if behaviour.baseline and any("hostPath" in volume for volume in at(one, "spec.volumes", ())):
+    if behaviour.baseline and any("hostPath" in volume for volume in dig(obj, "spec.volumes", ())):
         raise StatusFailure(403, "Forbidden", 'the pod violates PodSecurity "baseline:latest": hostPath volumes')
-    if one["apiVersion"] != POD_CHAOS.version:
+    if obj["apiVersion"] != POD_CHAOS.version:
         return
     if behaviour.chaos_mesh == "webhook down":
         await asyncio.sleep(behaviour.webhook_timeout_s)
         raise StatusFailure(500, "InternalError", "failed calling webhook: context deadline exceeded")
-    spec = one["spec"]
-    for path, pattern in _BY_WEBHOOK.items():
-        if (value := at(spec, path)) is not None and not re.fullmatch(pattern, value):
+    spec = obj["spec"]
+    for path, pattern in _WEBHOOK_PATTERNS.items():
+        if (value := dig(spec, path)) is not None and not re.fullmatch(pattern, value):
             raise StatusFailure(403, "Forbidden", f"admission webhook denied the request: {path}: {value!r}")
-    for selector in filter(None, (spec["selector"], at(spec, "target.selector"))):
-        if {*selector["namespaces"], *selector["pods"]} != {one["metadata"]["namespace"]}:
-            raise _invalid(one, "a fault names its pods, and only those of its own namespace")
+    for selector in filter(None, (spec["selector"], dig(spec, "target.selector"))):
+        if {*selector["namespaces"], *selector["pods"]} != {obj["metadata"]["namespace"]}:
+            raise _invalid_object_error(obj, "a fault names its pods, and only those of its own namespace")
     if spec["action"] != "container-kill" and "duration" not in spec:
-        raise _invalid(one, "a fault that lasts needs a duration")
+        raise _invalid_object_error(obj, "a fault that lasts needs a duration")
 
 
-def is_allowed(objects: ClusterObjects, user: str, right: AccessRight) -> bool:
+def is_allowed(objects: ObjectStore, user: str, right: AccessRight) -> bool:
     """Return whether the roles bound to a service account grant a right. Every user may review their own access."""
     if user == ADMINISTRATOR or right.resource == "selfsubjectaccessreviews":
         return True
     bindings = objects.all("ClusterRoleBinding") + (objects.all("RoleBinding", right.namespace) if right.namespace else [])
     roles = [
-        objects.find(binding["roleRef"]["kind"], at(binding, "metadata.namespace", ""), binding["roleRef"]["name"])
+        objects.find(binding["roleRef"]["kind"], dig(binding, "metadata.namespace", ""), binding["roleRef"]["name"])
         for binding in bindings
         if any(user == f"system:serviceaccount:{one.get('namespace')}:{one['name']}" for one in binding["subjects"])
     ]
-    asked = {"apiGroups": right.group, "resources": right.resource, "verbs": right.verb, "resourceNames": right.name}
-    rules = [rule for role in roles for rule in at(role, "rules", ())]
-    return any(all(value in rule.get(key, [value]) for key, value in asked.items()) for rule in rules)
+    required = {"apiGroups": right.group, "resources": right.resource, "verbs": right.verb, "resourceNames": right.name}
+    rules = [rule for role in roles for rule in dig(role, "rules", ())]
+    return any(all(value in rule.get(key, [value]) for key, value in required.items()) for rule in rules)

@@ -1,7 +1,14 @@
 """TLS certificates that a run issues for its members: its own CA, the issued files, and what a member serves."""
 
-from meshkit_chaos.environments.kinds.process.certificates.clients import MemberClients
-from meshkit_chaos.environments.kinds.process.certificates.handshake import Served, served
-from meshkit_chaos.environments.kinds.process.certificates.issued import Issued, issue_certificates, with_certificates
+from meshkit_chaos.environments.kinds.process.certificates.handshake import ServedCertificate, fetch_served_certificate
+from meshkit_chaos.environments.kinds.process.certificates.http_clients import MemberClients
+from meshkit_chaos.environments.kinds.process.certificates.store import CertificateStore, issue_certificates, with_certificates
 
-__all__ = ["Issued", "MemberClients", "Served", "issue_certificates", "served", "with_certificates"]
+__all__ = [
+    "CertificateStore",
+    "MemberClients",
+    "ServedCertificate",
+    "fetch_served_certificate",
+    "issue_certificates",
+    "with_certificates",
+]

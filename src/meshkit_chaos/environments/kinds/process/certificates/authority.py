@@ -22,7 +22,7 @@ _RSA_BITS: Final = 2048
 
 
 @dataclass(frozen=True, slots=True)
-class Pair:
+class CertificatePair:
     """A PEM certificate and its private key, which is left out of the ``repr``."""
 
     cert: str
@@ -37,22 +37,26 @@ class Validity:
     ends: float
 
     @property
-    def instants(self) -> tuple[datetime, datetime]:
+    def datetimes(self) -> tuple[datetime, datetime]:
         """The start and end of the period as UTC datetimes."""
         return datetime.fromtimestamp(self.begins, UTC), datetime.fromtimestamp(self.ends, UTC)
 
 
-def new_authority(valid: Validity, kind: KeyKind) -> Pair:
+def new_authority(valid: Validity, kind: KeyKind) -> CertificatePair:
     """Create a self-signed certificate authority with a unique name."""
     from cryptography import x509  # noqa: PLC0415  # start-up time
 
     key = _new_key(kind)
-    name = _name(f"meshkit-chaos run authority {secrets.token_hex(4)}")
-    builder = _builder(name, name, key, valid).add_extension(x509.BasicConstraints(ca=True, path_length=0), critical=True)
-    return _signed(builder.add_extension(_usage(signs=True), critical=True), by=key, key=key)
+    name = _common_name(f"meshkit-chaos run authority {secrets.token_hex(4)}")
+    builder = _certificate_builder(name, name, key, valid).add_extension(
+        x509.BasicConstraints(ca=True, path_length=0), critical=True
+    )
+    return _sign_certificate(builder.add_extension(_key_usage(is_ca=True), critical=True), signer=key, key=key)
 
 
-def issue(authority: Pair, *, names: Iterable[str], valid: Validity, kind: KeyKind, key: str = "") -> Pair:
+def issue_certificate(
+    authority: CertificatePair, *, names: Iterable[str], valid: Validity, kind: KeyKind, key: str = ""
+) -> CertificatePair:
     """Issue a certificate for server and client authentication, signed by ``authority``.
 
     The first of ``names`` is the subject, and each may be a DNS name or an IP address. ``key`` is an existing private key to
@@ -61,19 +65,19 @@ def issue(authority: Pair, *, names: Iterable[str], valid: Validity, kind: KeyKi
     from cryptography import x509  # noqa: PLC0415  # start-up time
     from cryptography.x509.oid import ExtendedKeyUsageOID  # noqa: PLC0415  # start-up time
 
-    issuer, signer = x509.load_pem_x509_certificate(authority.cert.encode()), _loaded(authority.key)
-    own = _loaded(key) if key else _new_key(kind)
+    issuer, signer = x509.load_pem_x509_certificate(authority.cert.encode()), _load_private_key(authority.key)
+    own = _load_private_key(key) if key else _new_key(kind)
     named = list(dict.fromkeys(names))
     uses = x509.ExtendedKeyUsage([ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.CLIENT_AUTH])
     builder = (
-        _builder(_name(named[0]), issuer.subject, own, valid)
+        _certificate_builder(_common_name(named[0]), issuer.subject, own, valid)
         .add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
-        .add_extension(_usage(signs=False), critical=True)
+        .add_extension(_key_usage(is_ca=False), critical=True)
         .add_extension(uses, critical=False)
-        .add_extension(x509.SubjectAlternativeName([_general(name) for name in named]), critical=False)
+        .add_extension(x509.SubjectAlternativeName([_alternative_name(name) for name in named]), critical=False)
         .add_extension(x509.AuthorityKeyIdentifier.from_issuer_public_key(signer.public_key()), critical=False)
     )
-    return _signed(builder, by=signer, key=own)
+    return _sign_certificate(builder, signer=signer, key=own)
 
 
 def _new_key(kind: KeyKind) -> CertificateIssuerPrivateKeyTypes:
@@ -82,7 +86,7 @@ def _new_key(kind: KeyKind) -> CertificateIssuerPrivateKeyTypes:
     return ec.generate_private_key(ec.SECP256R1()) if kind == "ec" else rsa.generate_private_key(65537, _RSA_BITS)
 
 
-def _loaded(key: str) -> CertificateIssuerPrivateKeyTypes:
+def _load_private_key(key: str) -> CertificateIssuerPrivateKeyTypes:
     from cryptography.hazmat.primitives.serialization import load_pem_private_key  # noqa: PLC0415  # start-up time
 
     return load_pem_private_key(  # type: ignore[return-value]  # we generated this key
@@ -90,13 +94,13 @@ def _loaded(key: str) -> CertificateIssuerPrivateKeyTypes:
     )
 
 
-def _name(text: str) -> x509.Name:
+def _common_name(text: str) -> x509.Name:
     from cryptography import x509  # noqa: PLC0415  # start-up time
 
     return x509.Name([x509.NameAttribute(x509.NameOID.COMMON_NAME, text[:64])])
 
 
-def _general(name: str) -> x509.GeneralName:
+def _alternative_name(name: str) -> x509.GeneralName:
     """Return a subject alternative name: an IP address if ``name`` parses as one, and a DNS name otherwise."""
     from cryptography import x509  # noqa: PLC0415  # start-up time
 
@@ -106,28 +110,28 @@ def _general(name: str) -> x509.GeneralName:
         return x509.DNSName(name)
 
 
-def _usage(*, signs: bool) -> x509.KeyUsage:
+def _key_usage(*, is_ca: bool) -> x509.KeyUsage:
     from cryptography import x509  # noqa: PLC0415  # start-up time
 
     return x509.KeyUsage(
         digital_signature=True,
         content_commitment=False,
-        key_encipherment=not signs,
+        key_encipherment=not is_ca,
         data_encipherment=False,
         key_agreement=False,
-        key_cert_sign=signs,
-        crl_sign=signs,
+        key_cert_sign=is_ca,
+        crl_sign=is_ca,
         encipher_only=False,
         decipher_only=False,
     )
 
 
-def _builder(
+def _certificate_builder(
     subject: x509.Name, issuer: x509.Name, key: CertificateIssuerPrivateKeyTypes, valid: Validity
 ) -> x509.CertificateBuilder:
     from cryptography import x509  # noqa: PLC0415  # start-up time
 
-    begins, ends = valid.instants
+    begins, ends = valid.datetimes
     return (
         x509.CertificateBuilder()
         .subject_name(subject)
@@ -140,11 +144,13 @@ def _builder(
     )
 
 
-def _signed(
-    builder: x509.CertificateBuilder, *, by: CertificateIssuerPrivateKeyTypes, key: CertificateIssuerPrivateKeyTypes
-) -> Pair:
+def _sign_certificate(
+    builder: x509.CertificateBuilder, *, signer: CertificateIssuerPrivateKeyTypes, key: CertificateIssuerPrivateKeyTypes
+) -> CertificatePair:
     """Sign a certificate with the key ``signer``, and return it in PEM format with its own private ``key``."""
     from cryptography.hazmat.primitives import hashes, serialization  # noqa: PLC0415  # start-up time
 
     private = key.private_bytes(serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption())
-    return Pair(builder.sign(by, hashes.SHA256()).public_bytes(serialization.Encoding.PEM).decode(), private.decode())
+    return CertificatePair(
+        builder.sign(signer, hashes.SHA256()).public_bytes(serialization.Encoding.PEM).decode(), private.decode()
+    )

@@ -15,13 +15,13 @@ from pathlib import Path
 from typing import Final
 
 from meshkit_chaos.clock import SystemClock
-from meshkit_chaos.environments.kinds.process.clocks.file import ClockFile, ClockShift
+from meshkit_chaos.environments.kinds.process.clocks.offset_file import ClockFile, ClockShift
 
 _STEP_NS: Final = 10**6
 _OFTEN_S, _SELDOM_S = 0.01, 0.2
 
 
-def keep(file: ClockFile) -> None:
+def run_drift_loop(file: ClockFile) -> None:
     """Keep updating a clock file until no drift is requested or the file is gone.
 
     Write errors are ignored, because a full disk may have space again later.
@@ -29,25 +29,25 @@ def keep(file: ClockFile) -> None:
     clock = SystemClock()
     while True:
         try:
-            moved = file.moved()
+            shift = file.read_shift()
         except (OSError, IndexError):
             return
-        if not moved.gains:
+        if not shift.gains:
             return
         with contextlib.suppress(OSError):
-            file.move(moved, clock.monotonic_ns())
-        time.sleep(pause(moved))
+            file.move(shift, clock.monotonic_ns())
+        time.sleep(step_interval_s(shift))
 
 
-def pause(moved: ClockShift) -> float:
+def step_interval_s(shift: ClockShift) -> float:
     """Return the seconds to sleep until the clock has drifted by one step, within fixed bounds."""
-    return min(max(_STEP_NS / abs(moved.gains), _OFTEN_S), _SELDOM_S)
+    return min(max(_STEP_NS / abs(shift.gains), _OFTEN_S), _SELDOM_S)
 
 
 def main() -> None:
     if not os.fork():  # so that the caller need not wait
         os.setsid()
-        keep(ClockFile(Path(sys.argv[1])))
+        run_drift_loop(ClockFile(Path(sys.argv[1])))
 
 
 if __name__ == "__main__":

@@ -1,8 +1,14 @@
 """Conditions, such as resource limits, for members that are local processes: one handler each, and their tracking."""
 
-from meshkit_chaos.environments.kinds.process.conditions.holder import Held, Holder
-from meshkit_chaos.environments.kinds.process.conditions.in_force import MemberConditions
-from meshkit_chaos.environments.kinds.process.conditions.needs import lacking_for
-from meshkit_chaos.environments.kinds.process.conditions.table import lacking
+from meshkit_chaos.environments.kinds.process.conditions.handler_interface import ConditionHandler, MemberContext
+from meshkit_chaos.environments.kinds.process.conditions.handler_registry import condition_unavailable_reason
+from meshkit_chaos.environments.kinds.process.conditions.host_support import describe_unsupported_faults
+from meshkit_chaos.environments.kinds.process.conditions.member_conditions import MemberConditions
 
-__all__ = ["Held", "Holder", "MemberConditions", "lacking", "lacking_for"]
+__all__ = [
+    "ConditionHandler",
+    "MemberConditions",
+    "MemberContext",
+    "condition_unavailable_reason",
+    "describe_unsupported_faults",
+]

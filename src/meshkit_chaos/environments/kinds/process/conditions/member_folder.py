@@ -12,8 +12,8 @@ from collections.abc import Iterator
 from pathlib import Path, PurePosixPath
 from typing import Final
 
-_INTO: Final = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC
-_LARGEST: Final = 1024 * 1024
+_DIRECTORY_FLAGS: Final = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC
+_MAX_FILE_BYTES: Final = 1024 * 1024
 
 
 class MemberFolder:
@@ -24,10 +24,10 @@ class MemberFolder:
 
     def text(self, path: str) -> str:
         """Return the content of a file below the directory, or an empty string if it does not exist."""
-        with contextlib.suppress(FileNotFoundError), self._above(path) as (folder, name):
+        with contextlib.suppress(FileNotFoundError), self._open_parent(path) as (folder, name):
             descriptor = os.open(name, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC, dir_fd=folder)
             with os.fdopen(descriptor, "rb") as file:
-                return file.read(_LARGEST).decode(errors="replace")
+                return file.read(_MAX_FILE_BYTES).decode(errors="replace")
         return ""
 
     def replace(self, path: str, text: str) -> None:
@@ -44,7 +44,7 @@ class MemberFolder:
 
     def _overwrite(self, path: str, text: str) -> None:
         """Overwrite a file in place, which needs no new disk space. Raises OSError if the file is a link."""
-        with self._above(path) as (folder, name):
+        with self._open_parent(path) as (folder, name):
             descriptor = os.open(name, os.O_WRONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC, dir_fd=folder)
             with os.fdopen(descriptor, "wb") as file:
                 if os.fstat(descriptor).st_nlink != 1:
@@ -54,7 +54,7 @@ class MemberFolder:
 
     def _rename_over(self, path: str, text: str) -> None:
         """Write a private temporary file and rename it over ``path``."""
-        with self._above(path) as (folder, name):
+        with self._open_parent(path) as (folder, name):
             new, owner = f".{name}.new", os.fstat(folder)
             with contextlib.suppress(FileNotFoundError):
                 os.unlink(new, dir_fd=folder)
@@ -66,13 +66,13 @@ class MemberFolder:
             os.rename(new, name, src_dir_fd=folder, dst_dir_fd=folder)
 
     @contextlib.contextmanager
-    def _above(self, path: str) -> Iterator[tuple[int, str]]:
+    def _open_parent(self, path: str) -> Iterator[tuple[int, str]]:
         """Yield a descriptor of a path's parent directory, opened without following links, and the file's name."""
         *steps, name = PurePosixPath(path).parts
-        folder = os.open(self._folder, _INTO)
+        folder = os.open(self._folder, _DIRECTORY_FLAGS)
         try:
             for step in steps:
-                below = os.open(step, _INTO, dir_fd=folder)
+                below = os.open(step, _DIRECTORY_FLAGS, dir_fd=folder)
                 os.close(folder)
                 folder = below
             yield folder, name

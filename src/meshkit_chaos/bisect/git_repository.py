@@ -1,0 +1,205 @@
+"""Access to the git repository from which the system under test is built: its commits and worktrees.
+
+The user's checkout, index and branches are never modified, and no hooks run. An invalid repository, commit or range raises
+UsageError. Any other git failure raises CannotRun with git's own message.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+import shutil
+import subprocess
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Final
+
+from meshkit_chaos.bisect.commit_range import Commit, CommitRange
+from meshkit_chaos.errors import CannotRun, UsageError
+from meshkit_chaos.git import GitUnavailable, call_git, what_to_do, without_password
+from meshkit_chaos.report.text_escaping import one_line, truncate
+
+MAX_COMMITS: Final = 5000
+_GIT_TIMEOUT_S: Final = 600
+_MAX_TEXT_LENGTH: Final = 200
+_REVERTS: Final = re.compile(r"^This reverts commit ([0-9a-f]{40,64})", re.MULTILINE)
+_SUBMODULE: Final = re.compile(r"160000 (\w+) 0\t(.+)")
+_IGNORED_GIT_VARIABLES: Final = ("GIT_DIR", "GIT_WORK_TREE", "GIT_INDEX_FILE", "GIT_COMMON_DIR")
+_FETCH_HINT: Final = "in a shallow clone, run `git fetch --unshallow`; for another repository, use --source"
+
+
+@dataclass(frozen=True, slots=True)
+class SourceRepository:
+    """The git repository of the system under test. ``root`` is the top-level directory of the user's checkout."""
+
+    root: Path
+
+    @classmethod
+    def discover(cls, folder: Path) -> SourceRepository:
+        """Return the git repository that contains a directory. Raise UsageError if there is none."""
+        process = _run_git(folder, ("rev-parse", "--show-toplevel"))
+        if process.returncode:
+            hint = what_to_do(_error_message(process)) or "pass the checkout of the system under test with --source"
+            raise UsageError(f"{folder.absolute()} is not in a git checkout: {_error_message(process)}", hint=hint)
+        return cls(Path(os.fsdecode(process.stdout).removesuffix("\n")).resolve())
+
+    def commit(self, name: str) -> Commit:
+        """Resolve any git revision name to a commit. Raise UsageError if it does not name a commit."""
+        process = _run_git(self.root, ("rev-parse", "--verify", "--quiet", "--end-of-options", f"{name}^{{commit}}"))
+        if process.returncode or not process.stdout.strip().isalnum():
+            raise UsageError(f"{name!r} is not a commit in {self.root}", hint=_FETCH_HINT)
+        return self._read_log("--max-count=1", process.stdout.decode().strip())[0]
+
+    def load_range(self, good: Commit, bad: Commit) -> CommitRange:
+        """Return the range of commits from ``good`` to ``bad``.
+
+        Raises UsageError if they are equal, if ``good`` is not an ancestor of ``bad``, or if the range is too long.
+        """
+        if good == bad:
+            raise UsageError(f"the good and the bad commit are both {good.short}", hint="pass an older commit with --good")
+        if (fork := self.fork(good, bad)) != good.id:
+            hint = "swap --good and --bad" if fork == bad.id else f"use their common ancestor: --good {fork[:10]}"
+            raise UsageError(f"the good commit {good.short} is not an ancestor of the bad commit {bad.short}", hint=hint)
+        commits = self._read_log("--topo-order", "--reverse", f"--max-count={MAX_COMMITS + 1}", f"{good.id}..{bad.id}")
+        if len(commits) > MAX_COMMITS:
+            raise UsageError(
+                f"there are more than {MAX_COMMITS} commits between the good and the bad commit",
+                hint="pass a newer commit with --good",
+            )
+        return CommitRange([good, *commits])
+
+    def commits_touching(self, old: Commit, new: Commit, paths: Sequence[Path]) -> list[Commit]:
+        """Return the commits after ``old`` and up to ``new`` that change any of the paths, oldest first."""
+        return self._read_log("--reverse", f"{old.id}..{new.id}", paths=paths) if paths else []
+
+    def changed_paths(self, base: Commit, head: Commit) -> list[str]:
+        """Return the paths that ``head`` changed since its merge base with ``base``.
+
+        A moved file counts under both paths.
+        """
+        return self._git_output("diff", "--name-only", "--no-renames", "-z", self.fork(base, head), head.id, "--").split("\0")[
+            :-1
+        ]
+
+    def relative_path(self, path: Path) -> Path | None:
+        """Return a path relative to the repository root, or None if it lies outside the repository.
+
+        A symbolic link inside the checkout is not followed out of it.
+        """
+        candidates = (Path(os.path.normpath(path.absolute())), path.resolve())
+        return next((candidate.relative_to(self.root) for candidate in candidates if candidate.is_relative_to(self.root)), None)
+
+    def tracked_path(self, path: Path, commit: Commit) -> Path | None:
+        """Return a path relative to the repository root if the commit contains that file, and otherwise None."""
+        relative = self.relative_path(path)
+        exists = (
+            relative is not None
+            and not _run_git(self.root, ("cat-file", "-e", f"{commit.id}:{relative.as_posix()}")).returncode
+        )
+        return relative if exists else None
+
+    def worktree_metadata_dir(self) -> Path:
+        """Return the directory in which git keeps a subdirectory of metadata for each worktree, named after it."""
+        return self.root / self._git_output("rev-parse", "--git-common-dir").removesuffix("\n") / "worktrees"
+
+    def check_out(self, commit: Commit, folder: Path, *, variables: Mapping[str, str]) -> None:
+        """Check out a commit and its submodules into a new detached worktree, running git with extra ``variables``."""
+        self._git_output("worktree", "add", "--quiet", "--detach", str(folder), commit.id, variables=variables)
+        self._check_out_submodules(folder, variables)
+
+    def uncommitted_paths(self) -> list[str]:
+        """Return the tracked files that differ from the commit that is checked out."""
+        rows = self._git_output("--no-optional-locks", "status", "--porcelain", "-z", "--no-renames", "--untracked-files=no")
+        return [row[3:] for row in rows.split("\0")[:-1]]
+
+    def fork(self, first: Commit, second: Commit) -> str:
+        """Return the id of the common ancestor of two commits. Raise UsageError if they have none."""
+        process = _run_git(self.root, ("merge-base", first.id, second.id))
+        if process.returncode:
+            raise UsageError(f"{first.short} and {second.short} have no common ancestor in {self.root}", hint=_FETCH_HINT)
+        return process.stdout.decode().strip()
+
+    def _check_out_submodules(self, folder: Path, variables: Mapping[str, str]) -> None:
+        """Populate a worktree's submodules from the user's checkout, or else from their remotes.
+
+        Using the checkout needs neither network access nor credentials.
+        """
+        if not (folder / ".gitmodules").is_file():
+            return
+        for row in self._git_output("-C", str(folder), "ls-files", "--stage", "-z").split("\0"):
+            if link := _SUBMODULE.fullmatch(row):
+                commit, path = link.groups()
+                local = SourceRepository(self.root / path)
+                if local._try_local_clone(commit, folder / path, variables):
+                    local._check_out_submodules(folder / path, variables)
+                else:
+                    update = ("submodule", "--quiet", "update", "--init", "--recursive", "--", path)
+                    self._git_output("-C", str(folder), *update, variables=variables)
+
+    def _try_local_clone(self, commit: str, folder: Path, variables: Mapping[str, str]) -> bool:
+        """Clone this checkout into ``folder`` at a commit, and return whether that succeeded."""
+        if not (self.root / ".git").exists():
+            return False
+        # Large files and nested submodules are fetched from the origin.
+        origin = os.fsdecode(_run_git(self.root, ("config", "remote.origin.url")).stdout).strip() or str(self.root)
+        steps = (
+            ("clone", "--quiet", "--shared", "--no-checkout", "--origin=origin", str(self.root), "."),
+            ("config", "remote.origin.url", origin),
+            ("checkout", "--quiet", "--detach", commit),
+        )
+        if any(_run_git(folder, step, variables).returncode for step in steps):
+            shutil.rmtree(folder, ignore_errors=True)
+            return False
+        return True
+
+    def _read_log(self, *arguments: str, paths: Sequence[Path] = ()) -> list[Commit]:
+        """Run ``git log`` with the arguments, optionally limited to paths, and parse the commits."""
+        format_options = ("-z", "--no-show-signature", "--encoding=UTF-8", "--format=%H%n%P%n%aN%n%s%n%b")
+        return [
+            _parse_commit(text)
+            for text in self._git_output("log", *format_options, *arguments, "--", *map(str, paths)).split("\0")[:-1]
+        ]
+
+    def _git_output(self, *arguments: str, variables: Mapping[str, str] | None = None) -> str:
+        """Run git in the repository and return its standard output. Raise CannotRun if git fails."""
+        process = _run_git(self.root, arguments, variables)
+        if process.returncode:
+            raise CannotRun(
+                f"git failed in {self.root}: {_error_message(process)}",
+                hint=f"to see the error, run this in that directory: git {' '.join(arguments)}",
+            )
+        return process.stdout.decode(errors="replace")
+
+
+def _parse_commit(text: str) -> Commit:
+    """Parse one ``git log`` record, which holds the id, parents, author, subject and body on separate lines."""
+    name, parents, author, subject, body = text.split("\n", 4)
+    reverts = _REVERTS.search(body)
+    return Commit(
+        id=name,
+        parents=tuple(parents.split()),
+        author=truncate(one_line(author), _MAX_TEXT_LENGTH),
+        subject=truncate(one_line(subject), _MAX_TEXT_LENGTH),
+        reverts=reverts[1] if reverts else "",
+    )
+
+
+def _run_git(
+    folder: Path, arguments: Sequence[str], variables: Mapping[str, str] | None = None
+) -> subprocess.CompletedProcess[bytes]:
+    """Run git in a directory, with hooks and prompts disabled, and return the completed process.
+
+    Raises CannotRun if git is not installed or times out, but not for a non-zero exit code.
+    """
+    inherited = {name: value for name, value in os.environ.items() if name not in _IGNORED_GIT_VARIABLES}
+    command = ["-c", f"core.hooksPath={os.devnull}", "--literal-pathspecs", *arguments]
+    try:
+        return call_git(command, directory=folder, timeout_s=_GIT_TIMEOUT_S, environment={**inherited, **(variables or {})})
+    except GitUnavailable as error:
+        raise CannotRun(str(error), hint="a working git is needed to check out commits") from error
+
+
+def _error_message(process: subprocess.CompletedProcess[bytes]) -> str:
+    """Return git's error output as one line without passwords, or its exit code if there was no output."""
+    return one_line(without_password(process.stderr.decode(errors="replace"))) or f"git exited with code {process.returncode}"

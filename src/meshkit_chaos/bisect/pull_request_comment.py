@@ -1,0 +1,112 @@
+"""Posts a comparison as a single GitHub pull request comment, which each later comparison updates.
+
+The pull request is found by its head commit, which comes from the workflow's event. The result never determines where it is
+posted, because untrusted code may have written it.
+
+This module follows https://docs.github.com/rest/issues/comments and has not been run against the live service.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import dataclass
+from typing import Final, TypeVar
+
+import msgspec
+from msgspec import Struct
+
+from meshkit_chaos.errors import CannotRun
+from meshkit_chaos.notify.http_client import ChannelHttpClient, Reply
+
+MARKER: Final = "<!-- meshkit-chaos compare -->"
+_PAGE_SIZE: Final = 15
+"""The number of maximum-length comments that fit into the largest response that is read."""
+_MAX_PAGES: Final = 200
+_T = TypeVar("_T")
+
+
+class _Head(Struct):
+    """The head commit of a pull request in the GitHub API."""
+
+    sha: str
+
+
+class _PullRequest(Struct):
+    """The fields of a GitHub pull request that are needed to comment on it."""
+
+    number: int
+    head: _Head
+    html_url: str
+
+
+class _User(Struct):
+    """The author of a comment in the GitHub API."""
+
+    login: str
+
+
+class _Comment(Struct):
+    """A pull request comment in the GitHub API."""
+
+    id: int
+    user: _User | None
+    body: str = ""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class PullRequestClient:
+    """A GitHub API client that creates or updates the comparison comment on a repository's pull requests.
+
+    ``repository`` is the repository's API address. ``author`` is the login of the token, which is checked because anyone could
+    copy the marker into a comment.
+    """
+
+    exchange: ChannelHttpClient
+    repository: str
+    author: str
+
+    def post_comment(self, text: str, *, head: str) -> Iterator[tuple[str, str]]:
+        """Create or update the comment on each pull request whose head is ``head``, and yield the action and the URL.
+
+        Nothing is posted if the pull request has a newer head, because an old result must not replace a newer one.
+        """
+        body = {"body": f"{MARKER}\n{text}"}
+        for pull in [one for one in self._list_all("pulls", list[_PullRequest]) if one.head.sha == head]:
+            comments = f"issues/{pull.number}/comments"
+            existing = next((one for one in self._list_all(comments, list[_Comment]) if self._is_own_comment(one)), None)
+            if existing is None:
+                self._request_json("POST", comments, _Comment, body)
+            else:
+                self._request_json("PATCH", f"issues/comments/{existing.id}", _Comment, body)
+            yield "commented" if existing is None else "renewed", pull.html_url
+
+    def _is_own_comment(self, comment: _Comment) -> bool:
+        """Return whether a comment starts with the marker and was written by the token's user."""
+        return comment.body.startswith(MARKER) and comment.user is not None and comment.user.login == self.author
+
+    def _list_all(self, path: str, kind: type[list[_T]]) -> Iterator[_T]:
+        """Yield the items from every page of a GitHub list endpoint. Raise CannotRun if there are too many pages."""
+        for page in range(1, _MAX_PAGES + 1):
+            items = self._request_json("GET", f"{path}?per_page={_PAGE_SIZE}&page={page}", kind)
+            yield from items
+            if len(items) < _PAGE_SIZE:
+                return
+        raise CannotRun(
+            f"{self.repository}/{path} lists more than {_PAGE_SIZE * _MAX_PAGES} entries, which is the most that is read"
+        )
+
+    def _request_json(self, method: str, path: str, kind: type[_T], body: object = None) -> _T:
+        """Send a GitHub API request and decode the response as ``kind``. Raise CannotRun if it does not match."""
+        try:
+            return msgspec.convert(self._send_request(method, path, body).parse_json(), kind)
+        except msgspec.ValidationError as error:
+            message = f"{self.repository}/{path.partition('?')[0]} did not return a valid GitHub response: {error}"
+            raise CannotRun(message, hint="check GITHUB_API_URL") from error
+
+    def _send_request(self, method: str, path: str, body: object = None) -> Reply:
+        """Send a request to a path in the repository's GitHub API. Raise CannotRun if it fails."""
+        response = self.exchange.request(method, f"{self.repository}/{path}", json=body)
+        if not isinstance(response, Reply):
+            hint = "the token needs `pull-requests: write`; it is safe to retry"
+            raise CannotRun(f"could not comment on the pull request: {response.why}", hint=hint)
+        return response

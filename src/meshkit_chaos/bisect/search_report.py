@@ -1,0 +1,160 @@
+"""Describes a bisect search in text: its conclusion, and the caveats about the commits involved."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from math import floor, inf
+from typing import Final
+
+from meshkit_chaos.bisect.commit_range import GOOD, CommitSet, iter_positions
+from meshkit_chaos.bisect.culprit_search import CulpritSearch, SearchState
+from meshkit_chaos.bisect.result_files import BisectResult, TriedCommit
+from meshkit_chaos.bisect.trials import ObjectiveResult
+from meshkit_chaos.text_formatting import format_count, format_duration, format_list, format_measured_time
+
+_MIN_CERTAINTY_SHOWN: Final = 0.25
+
+
+def format_certainty(certainty: float) -> str:
+    """Format a certainty as a percentage that is rounded down and never reaches 100."""
+    return f"{min(999, floor(certainty * 1000)) / 10:g} %"
+
+
+def describe_outcome(search: CulpritSearch, state: SearchState) -> str:
+    """Describe the outcome of a bisect search in one sentence, including the suspects and the certainty."""
+    if state.outcome == "same-build":
+        return "No commit caused the failure: the good and the bad commit produce identical binaries"
+    if state.suspects is None:
+        return (
+            f"The failure did not reproduce on the bad build in {format_count(len(search.decided), 'run')} with a verdict, so "
+            "there is no suspect commit"
+        )
+    commits, certain = state.suspects.commits, f"({format_certainty(state.suspects.certainty)} certain)"
+    match state.outcome:
+        case "found":
+            return f"The failure was introduced by {_describe_commits(search, commits)} {certain}"
+        case "one-of":
+            return (
+                f"The failure was introduced by {_describe_commits(search, commits)}, which runs cannot distinguish {certain}"
+            )
+        case "good-fails-too":
+            return f"The good build now fails just as often, so none of these commits caused the failure {certain}"
+        case _:
+            return f"The search is not finished. Remaining suspects: {_describe_commits(search, commits)} {certain}"
+
+
+def collect_search_notes(search: CulpritSearch, state: SearchState) -> Iterator[str]:
+    """Yield notes on a bisect search: merges, reverts, additional regressions, and commits that were skipped."""
+    commits = search.history.commits
+    if state.outcome == "found" and state.suspects is not None:
+        yield from _culprit_notes(search, state.suspects.commits.bit_length() - 1)
+    if state.likeliest is not None and state.likeliest.certainty >= _MIN_CERTAINTY_SHOWN:
+        yield (
+            f"Most likely so far: {_describe_commits(search, state.likeliest.commits)} "
+            f"({format_certainty(state.likeliest.certainty)})."
+        )
+    for step in state.steps:
+        yield (
+            f"The regression happened in several steps; it also got worse with {_describe_commits(search, step.commits)} "
+            f"({format_certainty(step.certainty)} certain)."
+        )
+    good = _results_for_commit(search, GOOD)
+    if state.outcome == "good-fails-too":
+        yield (
+            "Check the machine, the scenario and its environment. If the last pass may have been luck, try an older --good "
+            "commit."
+        )
+    elif any(one.failed for one in good):
+        yield f"The good build also fails sometimes: {summarize_runs(good)}."
+    if state.outcome == "not-reproduced":
+        yield (
+            "The failure may depend on the original machine, on a --var of that nightly run, or on other injection offsets "
+            "(--spread)."
+        )
+    for commit, revert in search.taken_back.items():
+        yield (
+            f"{commits[commit]} fails, but {commits[revert].short} reverted it, so runs between these two commits were ignored."
+        )
+    if search.unbuilt:
+        yield f"Skipped because the build fails: {_list_short_ids(search, search.unbuilt)}."
+    if search.undecidable:
+        yield f"Skipped because runs neither pass nor fail: {_list_short_ids(search, search.undecidable)}."
+
+
+def _culprit_notes(search: CulpritSearch, position: int) -> Iterator[str]:
+    """Yield notes if the culprit is a merge or a revert, was made on a branch, or has an untested parent."""
+    culprit = search.history.commits[position]
+    if len(culprit.parents) > 1:
+        yield "This commit is a merge, and neither parent fails like this alone, so check how the two sides interact."
+    if (merge := search.history.find_merge_commit(position)) is not None:
+        yield f"This commit was made on a branch, and was merged by {search.history.commits[merge]}."
+    if parent := search.history.parent_outside_range(position):
+        yield (
+            "Its parent is older than the good commit and was not run. To check whether the parent already failed, use "
+            f"--good {parent[:10]}."
+        )
+    if culprit.reverts:
+        yield f"This commit is a revert, so the change in {culprit.reverts[:10]} was needed."
+
+
+def _describe_commits(search: CulpritSearch, commits: CommitSet) -> str:
+    """Describe a single commit in full, or several commits as "one of N commits" with their short ids."""
+    if commits.bit_count() == 1:
+        return str(search.history.commits[commits.bit_length() - 1])
+    return f"one of {commits.bit_count()} commits: {_list_short_ids(search, commits)}"
+
+
+def _list_short_ids(search: CulpritSearch, commits: CommitSet) -> str:
+    return format_list(search.history.commits[one].short for one in iter_positions(commits))
+
+
+def _results_for_commit(search: CulpritSearch, position: int) -> tuple[ObjectiveResult, ...]:
+    """Return the results of the searched objective from the conclusive runs of the commit at a position."""
+    name = search.history.commits[position].id
+    return tuple(one.results[search.objective or next(iter(one.results))] for one in search.decided if one.commit == name)
+
+
+def collect_tried_commits(
+    search: CulpritSearch, state: SearchState, build_problems: Mapping[str, str]
+) -> Iterator[TriedCommit]:
+    """Yield each commit that was run, or that could not be built or evaluated, with its results, oldest first."""
+    suspects = state.suspects.commits if state.suspects else 0
+    problems = {trial.commit: f"no verdict: {trial.problem}" for trial in search.trials if not search.is_evidence(trial)}
+    problems |= {commit: f"does not build: {problem}" for commit, problem in build_problems.items() if problem}
+    for position, commit in enumerate(search.history.commits):
+        if (runs := _results_for_commit(search, position)) or commit.id in problems:
+            after = bool(suspects) and not suspects & ~search.history.ancestors[position]
+            yield TriedCommit(commit=commit, position=position, after=after, runs=runs, problem=problems.get(commit.id, ""))
+
+
+def summarize_runs(runs: Sequence[ObjectiveResult]) -> str:
+    """Summarize runs, such as ``3 of 9 runs failed; median 1.2–1.3 s, worst 4.1–4.2 s``."""
+    summary = f"{sum(one.failed for one in runs)} of {format_count(len(runs), 'run')} failed"
+    times = sorted(
+        ((one.lo, one.hi) for one in runs if one.lo is not None), key=lambda time: inf if time[1] is None else time[1]
+    )
+    return (
+        f"{summary}; median {format_measured_time(*times[len(times) // 2])}, worst {format_measured_time(*times[-1])}"
+        if times
+        else summary
+    )
+
+
+def key_facts(result: BisectResult) -> list[tuple[str, str]]:
+    """Return the labels and values that summarize a bisect result on the terminal, the page and the ticket."""
+    facts = [("scenario", f"{result.scenario}, {result.objective}" if result.objective else result.scenario)]
+    if result.outcome in ("found", "one-of"):
+        for label, after in (("before", False), ("after", True)):
+            facts.append((label, summarize_runs([run for one in result.tried if one.after is after for run in one.runs])))
+    spent = (
+        f"{format_count(result.runs, 'run')}, {format_count(result.builds, 'build')}, "
+        f"{format_duration(round(result.seconds * 1e9))}"
+    )
+    return [*facts, ("searched", f"{format_count(result.commits, 'commit')}, {result.good.short}..{result.bad.short}: {spent}")]
+
+
+def format_bisect_text(result: BisectResult) -> str:
+    """Format the result of a bisect search for a terminal."""
+    facts = [f"  {label:<9} {value}" for label, value in key_facts(result)]
+    command = [f"To reproduce: {result.command}"] if result.command else []
+    return "\n".join([result.sentence, *facts, *result.notes, *command])

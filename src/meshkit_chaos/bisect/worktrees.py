@@ -1,0 +1,105 @@
+"""Temporary git worktrees that never outlive their command, and the lock on the command's results directory.
+
+The worktrees are outside the user's checkout, because build tools search parent directories for settings. A cleanup process
+removes them if the command dies. If that process also dies, the next command for the same results directory removes them.
+"""
+
+from __future__ import annotations
+
+import fcntl
+import hashlib
+import os
+import subprocess
+import sys
+import time
+from collections.abc import Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Final
+
+import platformdirs
+
+from meshkit_chaos.bisect import sweeper_main
+from meshkit_chaos.bisect.commit_range import Commit
+from meshkit_chaos.bisect.git_repository import SourceRepository
+from meshkit_chaos.durable_files import make_folders
+from meshkit_chaos.environments.processes import MARKER_VARIABLE
+from meshkit_chaos.errors import EnvironmentBusy
+
+_LOCK_ATTEMPTS: Final = 100
+_LOCK_RETRY_S: Final = 0.05
+
+
+@dataclass(frozen=True, slots=True)
+class Worktrees:
+    """A factory for temporary git worktrees of a repository, which are created in the directory ``scratch``."""
+
+    repository: SourceRepository
+    scratch: Path
+
+    @property
+    def marker_env(self) -> dict[str, str]:
+        """The environment variable by which the cleanup process finds the processes that run in these worktrees."""
+        return {MARKER_VARIABLE: self.scratch.name}
+
+    @contextmanager
+    def checked_out(self, commit: Commit, *, purpose: str) -> Iterator[Path]:
+        """Check out a commit into a temporary worktree, yield its path, and remove the worktree afterwards.
+
+        All worktrees with the same purpose have the same path, so that identical sources can build to identical bytes.
+        """
+        folder = self.scratch / f"{self.scratch.name}-{purpose}"
+        try:
+            self.repository.check_out(commit, folder, variables=self.marker_env)
+            yield folder
+        finally:
+            sweeper_main.remove_worktree(folder, self.repository.worktree_metadata_dir())
+
+
+@contextmanager
+def open_worktrees(out: Path, repository: SourceRepository) -> Iterator[Worktrees]:
+    """Lock the results directory ``out``, start the cleanup process, and yield a factory for worktrees.
+
+    Raises EnvironmentBusy if another command holds the lock.
+    """
+    name = f"chaos-{hashlib.sha256(os.fsencode(out.resolve())).hexdigest()[:16]}"
+    scratch = platformdirs.user_cache_path("meshkit-chaos") / "worktrees" / name
+    metadata_dir = repository.worktree_metadata_dir()
+    with _lock_directory(out) as lock:
+        if not any(out.iterdir()):  # keep the cached binaries out of `git add .`
+            (out / ".gitignore").write_text("*\n", encoding="utf-8")
+        sweeper_main.clean_up_worktrees(scratch, metadata_dir)
+        # The cleanup process also holds the lock, so that no new command starts while it is still removing files.
+        with subprocess.Popen(
+            [sys.executable, "-P", "-m", sweeper_main.__name__, str(scratch), str(metadata_dir)],
+            stdin=subprocess.PIPE,
+            stdout=subprocess.DEVNULL,
+            pass_fds=[lock],
+            start_new_session=True,
+        ):
+            yield Worktrees(repository, scratch)
+
+
+@contextmanager
+def _lock_directory(folder: Path) -> Iterator[int]:
+    """Lock a directory and yield its descriptor. Raise EnvironmentBusy if it stays locked for several seconds.
+
+    The lock is on the directory itself, so no lock file can be left behind.
+    """
+    make_folders(folder)
+    descriptor = os.open(folder, os.O_RDONLY | os.O_DIRECTORY)
+    try:
+        for _ in range(_LOCK_ATTEMPTS):
+            try:
+                fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            except BlockingIOError:
+                time.sleep(_LOCK_RETRY_S)
+            else:
+                yield descriptor
+                return
+        raise EnvironmentBusy(
+            f"another command is using {folder}", hint="wait for it to finish, or choose another directory with --out"
+        )
+    finally:
+        os.close(descriptor)

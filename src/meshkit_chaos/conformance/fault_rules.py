@@ -1,0 +1,115 @@
+"""Conformance rules for fault kinds: they do what they declare, take effect observably, and can always be reverted.
+
+Each rule's function name is published as the name of its check.
+"""
+
+from __future__ import annotations
+
+from meshkit_chaos.conformance.case import Broken, Case
+from meshkit_chaos.environments.protocol import Environment
+from meshkit_chaos.errors import EnvironmentProblem
+from meshkit_chaos.faults import Aim, Effect, LeverCall, States, lever_name
+from meshkit_chaos.faults.target_check import require_calls_on_targets
+from meshkit_chaos.json_codec import decode, encode
+
+
+def _inject_and_revert_calls(case: Case, aim: Aim) -> tuple[tuple[LeverCall, ...], tuple[LeverCall, ...]]:
+    assert case.fault is not None
+    return case.fault.inject(aim), case.fault.revert(aim)
+
+
+async def it_does_what_it_declares(case: Case) -> None:
+    """Check that a fault's calls are declared, affect only its targets, are deterministic and survive serialisation."""
+    assert case.fault is not None
+    async with case.open() as environment:
+        aim = case.aim(environment)
+        calls, undo = _inject_and_revert_calls(case, aim)
+        try:
+            require_calls_on_targets(case.fault, aim, calls)
+        except EnvironmentProblem as error:
+            raise Broken(error.message) from None
+        if undeclared := sorted({lever_name(call) for call in undo} - set(case.fault.undone_by)):
+            raise Broken(f"a revert must run only the actions that it declares: {', '.join(undeclared)} is not declared")
+        if untouched := sorted({call.member for call in calls} - {call.member for call in undo}):
+            raise Broken(f"a revert must undo everything that the injection changes, but it misses {', '.join(untouched)}")
+        if missing := sorted(case.fault.levers - environment.capabilities().all_levers):
+            raise Broken(f"the environment must support the actions of {case.fault.kind}, but it lacks {', '.join(missing)}")
+        if (calls, undo) != _inject_and_revert_calls(case, aim):
+            raise Broken("the same targets and parameters must give the same calls")
+        if decode(encode((calls, undo)), tuple[tuple[LeverCall, ...], tuple[LeverCall, ...]]) != (calls, undo):
+            raise Broken("calls must be unchanged after they are written to a journal and read back")
+
+
+async def it_is_seen_to_bite(case: Case) -> None:
+    """Check that a fault's effect appears only after injection, that its impact is measurable, and that its revert is clean."""
+    assert case.fault is not None
+    async with case.open() as environment:
+        aim, before = case.aim(environment), await environment.observe()
+        if false_positives := [member for member in aim.targets if case.fault.effect(aim, member, before, before) is None]:
+            raise Broken(
+                f"no effect may be reported without an injection, but {case.fault.kind} is reported to have taken effect on "
+                f"{false_positives}"
+            )
+        calls, undo = _inject_and_revert_calls(case, aim)
+        await _run_calls(environment, calls)
+        await _wait_for_effect(
+            case, environment, before, case.fault.effect, f"{case.fault.kind} must be observed to take effect"
+        )
+        if case.fault.toll is not None and case.tolls:
+            await _wait_for_effect(
+                case, environment, before, case.fault.toll, f"the impact of {case.fault.kind} must be measurable"
+            )
+        await _run_calls(environment, undo)
+        await case.as_before(environment, before, f"the revert of {case.fault.kind} restores the fingerprint")
+
+
+async def _wait_for_effect(case: Case, environment: Environment, before: States, effect: Effect, rule: str) -> None:
+    """Wait until an effect is observed on every target. Raises Broken with the rule on a timeout."""
+    aim = case.aim(environment)
+
+    def describe_missing_effects(states: States) -> str:
+        problems = {member: effect(aim, member, before, states) for member in aim.targets}
+        return "; ".join(f"{member}: {problem}" for member, problem in problems.items() if problem)
+
+    await case.until(environment, describe_missing_effects, rule)
+
+
+async def _run_calls(environment: Environment, calls: tuple[LeverCall, ...]) -> None:
+    for call in calls:
+        await environment.pull(call)
+
+
+async def twice_is_once(case: Case) -> None:
+    """Check that a fault which is injected twice and reverted twice leaves nothing behind."""
+    assert case.fault is not None
+    async with case.open() as environment:
+        before = await environment.observe()
+        calls, undo = _inject_and_revert_calls(case, case.aim(environment))
+        await _run_calls(environment, (*calls, *calls, *undo))
+        await case.as_before(environment, before, f"{case.fault.kind}, injected twice, is undone by one revert")
+        await _run_calls(environment, undo)
+        await case.as_before(environment, before, f"a second revert of {case.fault.kind} changes nothing")
+
+
+async def half_of_it_is_undone_too(case: Case) -> None:
+    """Check that the full revert undoes a partial injection, whichever call the runner died at."""
+    assert case.fault is not None
+    async with case.open() as environment:
+        before = await environment.observe()
+        calls, undo = _inject_and_revert_calls(case, case.aim(environment))
+        for done in range(len(calls)):
+            await _run_calls(environment, calls[:done])
+            await _run_calls(environment, undo)
+            await case.as_before(environment, before, f"the revert must work after {done} of {len(calls)} calls")
+
+
+async def others_can_undo_it(case: Case) -> None:
+    """Check that a separate process can revert the fault with only the recorded calls and the environment's directory."""
+    assert case.fault is not None
+    assert case.elsewhere is not None
+    async with case.open() as environment:
+        before = await environment.observe()
+        calls, undo = _inject_and_revert_calls(case, case.aim(environment))
+        await _run_calls(environment, calls)
+        await case.elsewhere(environment, undo)
+        await case.as_before(environment, before, f"{case.fault.kind} can be undone by another process")

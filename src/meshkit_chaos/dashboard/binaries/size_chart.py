@@ -1,0 +1,135 @@
+"""An SVG chart of a binary's size across builds, in which large changes are labelled with the build.
+
+Builds are evenly spaced, with the newest on the right. The axis does not start at zero, so that changes of a few percent are
+visible.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Final
+
+from markupsafe import Markup
+
+from meshkit_chaos.dashboard.shared.display_formats import format_day, short_build_name
+from meshkit_chaos.history.data_model import DeployedExecutable
+from meshkit_chaos.judge.verdict import VerdictName
+from meshkit_chaos.report import svg
+from meshkit_chaos.report.chart_axes import ValueAxis, fit_value_axis
+from meshkit_chaos.text_formatting import format_count
+
+HEIGHT: Final = 130.0
+SIZE_JUMP: Final = 0.02
+"""The relative size change at or above which a build is highlighted."""
+_TOP, _BOTTOM = 24.0, 104.0
+_MAX_LABELS: Final = 8
+
+
+def relative_size_change(build: DeployedExecutable, previous: DeployedExecutable | None) -> float:
+    """Return the size change as a fraction of the previous build's size, or 0 if there is no previous build."""
+    return 0.0 if previous is None or not previous.size else (build.size - previous.size) / previous.size
+
+
+def format_percent_change(fraction: float) -> str:
+    """Format a fraction as a signed percentage, such as ``+1.5 %``."""
+    return f"{100 * fraction:+.1f} %"
+
+
+def format_byte_size(size: int) -> str:
+    """Format a number of bytes in decimal units, such as ``4.20 MB``. A megabyte is a million bytes."""
+    for unit, factor in (("GB", 10**9), ("MB", 10**6), ("kB", 10**3)):
+        if size >= factor:
+            return f"{size / factor:.2f} {unit}"
+    return format_count(size, "byte")
+
+
+def draw_size_chart(builds: Sequence[DeployedExecutable], *, name: str, href: dict[str, str]) -> Markup:
+    """Draw the size of one binary across its builds as an SVG step chart.
+
+    ``builds`` is sorted oldest first and must not be empty. ``href`` maps invocation ids to links.
+    """
+    axis = fit_value_axis(tuple(float(one.size) for one in builds), top=_TOP, bottom=_BOTTOM)
+    width = 100 / len(builds)
+    pairs = list(zip(builds, (None, *builds), strict=False))
+    jumps = sorted(
+        (one for one in pairs if abs(relative_size_change(*one)) >= SIZE_JUMP), key=lambda one: -abs(relative_size_change(*one))
+    )[:_MAX_LABELS]
+    labelled = {one.invocation for one, _ in jumps}
+    grid = [
+        part
+        for value in (min(one.size for one in builds), max(one.size for one in builds))
+        for part in (
+            svg.horizontal_line(0, 100, y=axis.at(value), class_="grid"),
+            svg.text(format_byte_size(value), x=0, y=axis.at(value) - 4, class_="tick"),
+        )
+    ]
+    steps = [
+        _draw_step(
+            one,
+            older,
+            axis,
+            x=index * width,
+            width=width,
+            href=href.get(one.invocation, ""),
+            with_label=one.invocation in labelled,
+        )
+        for index, (one, older) in enumerate(pairs)
+    ]
+    return svg.drawing(
+        *grid,
+        *steps,
+        *_draw_date_labels(builds),
+        height=HEIGHT,
+        label=_describe_chart(builds, name),
+        class_="plot",
+        role="group",
+    )
+
+
+def _draw_step(
+    build: DeployedExecutable,
+    previous: DeployedExecutable | None,
+    axis: ValueAxis,
+    *,
+    x: float,
+    width: float,
+    href: str,
+    with_label: bool,
+) -> Markup:
+    """Draw one build's step in the size chart, with a tooltip, a link and an optional label."""
+    y, share = axis.at(build.size), relative_size_change(build, previous)
+    tone: VerdictName = "inconclusive" if abs(share) >= SIZE_JUMP else "not-run"
+    tooltip = f"{format_day(build.at)}, {short_build_name(build.subject)}: {format_byte_size(build.size)}"
+    parts = [
+        svg.element("title", tooltip + (f", {format_percent_change(share)}" if share else "")),
+        _draw_level(x, width, y, tone),
+    ]
+    if previous is not None and previous.digest != build.digest:
+        between = sorted((axis.at(previous.size), y))
+        parts.append(svg.vertical_line(x, top=between[0] - 3, bottom=between[1] + 3, class_=f"mark stem {tone}"))
+    if with_label:
+        anchor = "end" if x > 80 else "start"
+        label = f"{format_percent_change(share)} {short_build_name(build.subject)}"
+        parts.append(svg.text(label, x=x + width / 2, y=max(y - 8, 12), anchor=anchor, class_=f"mark-label {tone}"))
+    group = svg.group(*parts)
+    return svg.element("a", group, href=href) if href else group
+
+
+def _draw_level(x: float, width: float, y: float, tone: VerdictName) -> Markup:
+    """Draw the horizontal bar that marks the size of one build."""
+    return svg.rect(x, width, y=y - 2, height=4, class_=f"mark {tone} block")
+
+
+def _draw_date_labels(builds: Sequence[DeployedExecutable]) -> list[Markup]:
+    """Draw the dates of the first and the last build below the chart."""
+    last = [svg.text(format_day(builds[-1].at), x=100, y=HEIGHT - 8, anchor="end", class_="tick")] if len(builds) > 1 else []
+    return [svg.text(format_day(builds[0].at), x=0, y=HEIGHT - 8, class_="tick"), *last]
+
+
+def _describe_chart(builds: Sequence[DeployedExecutable], name: str) -> str:
+    """Return the chart's text alternative: the binary's oldest and newest size, with dates."""
+    newest, oldest = builds[-1], builds[0]
+    return (
+        f"{name}: {format_byte_size(oldest.size)} on {format_day(oldest.at)}, {format_byte_size(newest.size)} on "
+        f"{format_day(newest.at)}"
+    )

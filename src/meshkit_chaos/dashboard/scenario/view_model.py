@@ -1,0 +1,366 @@
+"""Builds the template values for a scenario's page: its lasting changes, times, releases and results."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from typing import Final
+
+from markupsafe import Markup
+from msgspec import Struct
+
+from meshkit_chaos.dashboard.changes.lasting_changes import (
+    LastingChange,
+    RunWithResult,
+    describe_suspects,
+    find_lasting_changes,
+    runs_oldest_first,
+)
+from meshkit_chaos.dashboard.changes.suspect_builds import find_explaining_change, find_failure_streak
+from meshkit_chaos.dashboard.scenario.gate_power import GatePower, estimate_gate_power
+from meshkit_chaos.dashboard.scenario.release_times import (
+    ReleaseTimes,
+    choose_release_key,
+    draw_time_scale,
+    releases_by_invocation,
+    summarize_release_times,
+)
+from meshkit_chaos.dashboard.scenario.result_rows import RowGroup, build_result_rows, describe_repeats, link_to_result
+from meshkit_chaos.dashboard.scenario.scenario_events import ScenarioEvent, collect_scenario_events
+from meshkit_chaos.dashboard.scenario.trend_chart import (
+    EventMark,
+    TimedRun,
+    collect_timed_runs,
+    draw_trend_chart,
+    timed_objective_names,
+)
+from meshkit_chaos.dashboard.shared import paths
+from meshkit_chaos.dashboard.shared.branches import (
+    BranchResults,
+    branch_of,
+    format_branch_name,
+    group_by_branch,
+    run_failure_flags,
+)
+from meshkit_chaos.dashboard.shared.display_formats import format_build_name, format_day, format_failure_rate, format_minute
+from meshkit_chaos.dashboard.shared.releases import TRUNK, make_branch_ranker
+from meshkit_chaos.gate.audit_log import LogEntry
+from meshkit_chaos.gate.evidence import CLOCK_TOLERANCE
+from meshkit_chaos.gate.overrides import Override
+from meshkit_chaos.gate.policy import Policy
+from meshkit_chaos.history.cluster_results import cluster_series, deciding_result, prefix_with_cluster
+from meshkit_chaos.history.data_model import PastScenario
+from meshkit_chaos.history.injection_windows import describe_offsets, offset_coverage
+from meshkit_chaos.judge.verdict import VerdictName
+from meshkit_chaos.notify.delivery_types import Delivery
+from meshkit_chaos.report.injection_offset_plot import plot_injection_offsets
+from meshkit_chaos.slo import Duration
+
+MAX_DRAWN_RUNS: Final = 200
+"""The number of newest runs in a chart. Changes and statistics cover all runs."""
+MAX_BRANCHES_SHOWN: Final = 4
+"""The number of other branches that are shown with a row of times. The rest are collapsed."""
+
+
+class ScenarioContext(Struct, frozen=True, kw_only=True):
+    """The data that a scenario's page needs besides the scenario's results.
+
+    ``fresh`` is the maximum age of a pass. ``deliveries`` holds the newest deliveries, and ``entries`` the entries of the gate
+    log. ``compare`` is the URL template from ``DashboardSettings``.
+    """
+
+    now: int
+    fresh: Duration
+    deliveries: tuple[Delivery, ...] = ()
+    overrides: tuple[Override, ...] = ()
+    entries: tuple[LogEntry, ...] = ()
+    policy: Policy | None = None
+    compare: str = ""
+
+
+class ChangeRow(Struct, frozen=True, kw_only=True):
+    """A lasting change as shown on a scenario's page.
+
+    ``sentence`` describes what changed and when, ``where`` names the runs before and after, and ``suspicion`` names the suspect
+    builds.
+    """
+
+    sentence: str
+    where: str
+    suspicion: str
+    compare: str
+    tone: VerdictName
+
+
+class BranchSummary(Struct, frozen=True, kw_only=True):
+    """A summary of a scenario's results on a branch other than the page's main branch.
+
+    ``verdict``, ``when`` and ``href`` refer to its newest valid result. ``set_aside`` is true if all its results were marked
+    invalid, so that it has no verdict.
+    """
+
+    branch: str
+    verdict: VerdictName
+    when: str
+    href: str
+    failing: str
+    set_aside: bool = False
+
+
+class ObjectiveSection(Struct, frozen=True, kw_only=True):
+    """The page section for one objective: its times across runs and by release, and the gate's power for it.
+
+    ``note`` reports omitted runs. ``other_branches`` uses the same scale as ``releases``. If injection offsets vary,
+    ``by_moment`` plots the times by offset and ``struck`` summarizes that plot in a sentence.
+    """
+
+    objective: str
+    note: str
+    drawing: Markup
+    releases: tuple[ReleaseTimes, ...]
+    other_branches: tuple[ReleaseTimes, ...]
+    scale: Markup
+    gate_power: GatePower
+    by_moment: Markup | None
+    struck: str
+
+
+class ScenarioPage(Struct, frozen=True, kw_only=True):
+    """The template values for the page of one scenario.
+
+    ``verdict``, ``when``, ``sentence`` and ``newest_branch`` refer to the newest valid result, on the trunk if the scenario ran
+    there. ``stale`` is true if that result is a pass that is too old. ``aside`` is a note if a newer result was marked invalid.
+    ``turn`` names the last pass and the first failure after it.
+
+    ``quiet`` is the text to show if nothing changed, and ``unseen`` describes what may have gone undetected. ``moments``
+    reports how many injection offsets were tried, if they vary.
+
+    ``branch`` is the branch of the statistics and charts, and is empty if there is only one. ``others`` lists other branches,
+    failing ones first. ``folded`` holds the remaining, collapsed branches, and ``fold`` is their summary line.
+    """
+
+    scenario: str
+    title: str
+    owner: str
+    severity: str
+    modules: tuple[str, ...]
+    tags: tuple[str, ...]
+    verdict: VerdictName
+    when: str
+    stale: bool
+    sentence: str
+    simulated: bool
+    aside: str
+    branch: str
+    newest_branch: str
+    others: tuple[BranchSummary, ...]
+    folded: tuple[BranchSummary, ...]
+    fold: str
+    failing: str
+    repeats: str
+    moments: str
+    changes: tuple[ChangeRow, ...]
+    turn: str
+    quiet: str
+    unseen: str
+    drawings: tuple[ObjectiveSection, ...]
+    events: tuple[ScenarioEvent, ...]
+    results: tuple[RowGroup, ...]
+
+
+def build_scenario_page(results: Sequence[PastScenario], *, here: str, context: ScenarioContext) -> ScenarioPage:
+    """Build the values for the page of one scenario.
+
+    ``results`` must not be empty. They are sorted newest first and include results that were marked invalid.
+    """
+    rank = make_branch_ranker(context.policy)
+    primary, *secondary = group_by_branch(results, rank)
+    is_trunk = rank(branch_of(primary.results[0].subject)) == TRUNK
+    relevant = primary.results if is_trunk else results
+    newest = relevant[0]
+    deciding = deciding_result(relevant)
+    rest = sorted(secondary, key=lambda one: (_is_passing(one), -one.results[0].at))
+    others = tuple(_summarize_branch(one, here=here) for one in rest)
+    branch = primary.words if rest else ""
+    detected = find_lasting_changes(runs_oldest_first(results), compare=context.compare)
+    former = {one.was for one in results if one.was}
+    events = collect_scenario_events(
+        newest.scenario,
+        deliveries=context.deliveries,
+        overrides=context.overrides,
+        entries=context.entries,
+        former_names=former,
+    )
+    return ScenarioPage(
+        scenario=newest.scenario,
+        title=newest.title or newest.scenario,
+        owner=newest.owner,
+        severity=newest.severity,
+        modules=newest.modules,
+        tags=newest.tags,
+        verdict=deciding.verdict if deciding is not None else "not-run",
+        when=format_minute((deciding or newest).at),
+        stale=deciding is not None and deciding.verdict == "pass" and not _is_recent(deciding, context),
+        sentence=prefix_with_cluster(deciding, deciding.sentence)
+        if deciding
+        else "no valid result: all results shown were marked invalid",
+        simulated=(deciding or newest).simulated,
+        aside="a newer result was marked invalid" if deciding is not None and not newest.counts else "",
+        branch=branch,
+        newest_branch=format_branch_name((deciding or newest).subject) if rest else "",
+        others=others[:MAX_BRANCHES_SHOWN],
+        folded=others[MAX_BRANCHES_SHOWN:],
+        fold=_describe_collapsed_branches(others[MAX_BRANCHES_SHOWN:]),
+        failing=describe_failure_rate(primary.results),
+        repeats=describe_repeats(primary.results),
+        moments=describe_offsets(primary.results),
+        changes=tuple(_build_change_row(one) for one in _order_changes(detected.shifts, deciding)),
+        turn=_describe_good_and_bad_builds(results, deciding),
+        quiet="" if detected.shifts else detected.quiet,
+        unseen="" if detected.shifts else detected.unseen,
+        drawings=_build_objective_sections(results, (primary, *rest), detected.shifts, events, here=here, context=context),
+        events=events,
+        results=build_result_rows(results, here=here, branch=branch),
+    )
+
+
+def _is_recent(result: PastScenario, context: ScenarioContext) -> bool:
+    """Return whether a result is within the maximum age and is not dated in the future."""
+    return -CLOCK_TOLERANCE.ns <= context.now - result.at <= context.fresh.ns
+
+
+def describe_failure_rate(results: Sequence[PastScenario]) -> str:
+    """Describe how often the runs fail, with a confidence interval. Only valid runs that passed or failed count."""
+    failed = run_failure_flags(results)
+    if not failed:
+        return "no run passed or failed, so the failure rate is unknown"
+    return format_failure_rate(sum(failed), len(failed))
+
+
+def _representative_result(branch: BranchResults) -> PastScenario:
+    """Return the result that determines a branch's status, or its newest result if none is valid."""
+    return deciding_result(branch.results) or branch.results[0]
+
+
+def _is_passing(branch: BranchResults) -> bool:
+    """Return whether the result that determines a branch's status is a valid pass."""
+    newest = _representative_result(branch)
+    return newest.counts and newest.verdict == "pass"
+
+
+def _summarize_branch(branch: BranchResults, *, here: str) -> BranchSummary:
+    """Summarize a branch by its current verdict and its failure rate."""
+    newest = _representative_result(branch)
+    return BranchSummary(
+        branch=branch.words,
+        verdict=newest.verdict if newest.counts else "not-run",
+        when=format_minute(newest.at),
+        href=link_to_result(newest, here=here),
+        failing=describe_failure_rate(branch.results),
+        set_aside=not newest.counts,
+    )
+
+
+def _describe_collapsed_branches(branches: Sequence[BranchSummary]) -> str:
+    """Return the summary line for the collapsed branches, including how many of them are not passing."""
+    bad = sum(one.verdict != "pass" for one in branches)
+    if not branches:
+        return ""
+    more = f"{len(branches)} more {'branch' if len(branches) == 1 else 'branches'}"
+    return f"{more}; on {bad} of them, the newest result is not a pass" if bad else f"{more}, where the newest result is a pass"
+
+
+def _order_changes(changes: Sequence[LastingChange], newest: PastScenario | None) -> list[LastingChange]:
+    """Put the change that explains the newest failure first, consistent with the Readiness page."""
+    first = find_explaining_change(changes, newest) if newest is not None and newest.verdict == "fail" else None
+    return sorted(changes, key=lambda one: one is not first)
+
+
+def _describe_good_and_bad_builds(results: Sequence[PastScenario], newest: PastScenario | None) -> str:
+    """Name the last good and the first bad build on the newest result's branch. Empty unless that result failed."""
+    if newest is None or newest.verdict != "fail":
+        return ""
+    on_branch = [one for one in results if one.counts and branch_of(one.subject) == branch_of(newest.subject)]
+    bad, good, _ = find_failure_streak(newest, cluster_series(newest, on_branch))
+    return f"last good {_format_build_and_day(good) if good is not None else 'unknown'}, first bad {_format_build_and_day(bad)}"
+
+
+def _format_build_and_day(result: PastScenario) -> str:
+    return f"{format_build_name(result.subject)} ({format_day(result.at)})".lstrip()
+
+
+def _build_change_row(change: LastingChange) -> ChangeRow:
+    return ChangeRow(
+        sentence=change.sentence,
+        where=change.where,
+        suspicion=describe_suspects(change),
+        compare=change.compare,
+        tone="inconclusive" if change.up and change.objective else "fail" if change.up else "pass",
+    )
+
+
+def _build_objective_sections(
+    results: Sequence[PastScenario],
+    branches: Sequence[BranchResults],
+    lasting: Sequence[LastingChange],
+    events: Sequence[ScenarioEvent],
+    *,
+    here: str,
+    context: ScenarioContext,
+) -> tuple[ObjectiveSection, ...]:
+    """Build a section with charts for each timed objective of the first branch.
+
+    A limited number of the other branches each get a row on the same scale.
+    """
+    primary, *others = branches
+    runs = runs_oldest_first(primary.results)
+    names = releases_by_invocation(runs, choose_release_key(primary.results, context.policy))
+    sections = []
+    for name in timed_objective_names(runs):
+        times = _collect_times(runs, name, names, here=here)
+        rest = [
+            _collect_times(runs_oldest_first(one.results), name, _branch_labels(one), here=here)
+            for one in others[:MAX_BRANCHES_SHOWN]
+        ]
+        all_times = [*times, *(one for branch_times in rest for one in branch_times)]
+        changes = [mark for change in lasting if change.objective in ("", name) for mark in change.marks]
+        newest = times[-MAX_DRAWN_RUNS:]
+        markers = [EventMark(at=one.at, number=one.number, words=one.words) for one in events if one.at >= newest[0].at]
+        power = estimate_gate_power(
+            results,
+            name,
+            policy=context.policy,
+            now=context.now,
+            newest=primary.results[0],
+            branch=primary.words if others else "",
+        )
+        by_offset = offset_coverage(primary.results, name)
+        sections.append(
+            ObjectiveSection(
+                objective=name,
+                note=f"the newest {len(newest)} of {len(times)} runs" if len(times) > len(newest) else "",
+                drawing=draw_trend_chart(newest, label=name, changes=changes, events=markers),
+                releases=summarize_release_times(times, scale_times=all_times),
+                other_branches=tuple(
+                    strip for branch_times in rest for strip in summarize_release_times(branch_times, scale_times=all_times)
+                ),
+                scale=draw_time_scale(all_times),
+                gate_power=power,
+                by_moment=plot_injection_offsets(by_offset) if by_offset is not None else None,
+                struck=by_offset.sentence if by_offset is not None else "",
+            )
+        )
+    return tuple(sections)
+
+
+def _branch_labels(branch: BranchResults) -> dict[str, str]:
+    """Map each invocation of a branch to the branch's name, for use in place of a release name."""
+    return {one.invocation: branch.words for one in branch.results}
+
+
+def _collect_times(
+    runs: Sequence[RunWithResult], objective: str, releases: Mapping[str, str], *, here: str
+) -> tuple[TimedRun, ...]:
+    """Return each run's time for an objective, with its link, build name and release name."""
+    href = {run.run: paths.relative(paths.run_page(run.run), here=here) for _, run in runs}
+    builds = {result.invocation: format_build_name(result.subject) for result, _ in runs}
+    return collect_timed_runs(runs, objective, href=href, builds=builds, releases=releases)

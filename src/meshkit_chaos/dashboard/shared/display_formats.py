@@ -1,0 +1,100 @@
+"""Formats dates, builds, recovery times and failure rates for the dashboard's pages. Timestamps are in UTC."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from functools import lru_cache
+from math import inf
+from typing import Final
+
+from meshkit_chaos.campaign.sequential import interval
+from meshkit_chaos.clock import iso
+from meshkit_chaos.gate.exact_statistics import TimeInterval, interval_median
+from meshkit_chaos.history.data_model import ResultCell
+from meshkit_chaos.text_formatting import format_duration, format_lower_bound, format_measured_time, format_upper_bound
+
+_SHORT_COMMIT_LENGTH: Final = 7
+
+
+def format_day(wall_ns: int) -> str:
+    """Format a wall-clock time as a UTC date, ``YYYY-MM-DD``."""
+    return iso(wall_ns)[:10]
+
+
+def format_minute(wall_ns: int) -> str:
+    """Format a wall-clock time as ``YYYY-MM-DD HH:MM UTC``."""
+    return iso(wall_ns)[:16].replace("T", " ") + " UTC"
+
+
+def short_subject_name(subject: Mapping[str, str]) -> str:
+    """Return a short name for the build under test: its version, its short commit, or the subject's first value."""
+    if version := subject.get("version"):
+        return version
+    if commit := subject.get("commit"):
+        return commit[:_SHORT_COMMIT_LENGTH]
+    return next(iter(subject.values()), "")
+
+
+def short_build_name(subject: Mapping[str, str]) -> str:
+    """Return the short commit of the build under test, or else its version or the subject's first value."""
+    commit = subject.get("commit", "")
+    return commit[:_SHORT_COMMIT_LENGTH] if commit else short_subject_name(subject)
+
+
+def format_time_bound(cell: ResultCell) -> str:
+    """Format a result's time for a table cell: as its upper bound, or as its lower bound if it has no upper bound."""
+    if cell.lo is None:
+        return ""
+    return f">{format_lower_bound(cell.lo)}" if cell.hi is None else f"≤{format_upper_bound(cell.hi)}"
+
+
+def format_median_time(spans: Sequence[TimeInterval]) -> str:
+    """Format the median of one or more times. The median is an interval, because each time is an interval."""
+    low, high = interval_median(spans, upper=False), interval_median(spans, upper=True)
+    return format_measured_time(int(low), None if high == inf else int(high))
+
+
+def format_time_suffix(cell: ResultCell) -> str:
+    """Format a result's slowest objective with its time and limit, as a clause to append to a sentence.
+
+    The clause starts like ``; converge-leader took 0.9-1.2 s``, and is empty if no time was measured.
+    """
+    if cell.lo is None:
+        return ""
+    took = format_measured_time(cell.lo, cell.hi)
+    return f"; {cell.slowest} took {took}" + (f" , limit {format_duration(cell.limit)}" if cell.limit is not None else "")
+
+
+def format_build_name(subject: Mapping[str, str]) -> str:
+    """Format a build as its version and short commit, or else as the first value of the subject."""
+    parts = [subject.get("version", ""), subject.get("commit", "")[:_SHORT_COMMIT_LENGTH]]
+    return " ".join(one for one in parts if one) or next(iter(subject.values()), "")
+
+
+def build_compare_url(template: str, last: str, first: str) -> str:
+    """Fill two commits into the URL template of a page that compares them.
+
+    Return an empty string if the template is not an http(s) URL, or if the commits are equal or not alphanumeric.
+    """
+    usable = template.startswith(("https://", "http://")) and last.isalnum() and first.isalnum() and last != first
+    return template.replace("{last}", last).replace("{first}", first) if usable else ""
+
+
+@lru_cache(maxsize=4096)
+def format_failure_rate(failures: int, runs: int) -> str:
+    """Format a failure rate, such as ``fails 1 in 9, 95 % confidence interval 0.3-48 %``."""
+    low, high = interval(failures, runs)
+    return (
+        f"fails {failures} in {runs}, 95 % confidence interval {_format_percent_number(low)}-{_format_percent_number(high)} %"
+    )
+
+
+def _format_percent_number(share: float) -> str:
+    """Format a fraction as a percentage without the % sign: no decimals from 10 upwards, and one decimal below 10.
+
+    A small non-zero share is never formatted as zero.
+    """
+    value = share * 100
+    if value >= 9.95 or value == 0:
+        return f"{value:.0f}"
+    return f"{value:.1f}".removesuffix(".0") if value >= 0.05 else f"{value:.1g}"

@@ -1,0 +1,163 @@
+"""Exports the dashboard as static files, for a local disk, GitHub Pages or a CI artifact.
+
+The target directory must be new, empty or an earlier export. Pages that are no longer in the history are deleted. Each file is
+replaced atomically, so readers never see a partial page.
+
+Raises UsageError if the directory contains other files, is being written by another export, is not writable, or contains
+symbolic links to directories. Nothing is written outside the directory.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import fcntl
+import os
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import contextmanager
+from itertools import chain
+from pathlib import Path
+from typing import Final
+
+from meshkit_chaos.dashboard.shared import paths
+from meshkit_chaos.dashboard.shared.downloads import Download
+from meshkit_chaos.dashboard.site import Site
+from meshkit_chaos.errors import HistoryProblem, UsageError
+from meshkit_chaos.history.data_model import OverviewReader
+
+EVIDENCE_FOLDER: Final = "evidence/"
+
+MARKER_FILE: Final = ".meshkit-chaos-dashboard"
+TEMP_FILE: Final = ".meshkit-chaos-new"
+"""The name that a file has until it is completely written."""
+
+
+def export_site(
+    site: Site,
+    folder: Path,
+    *,
+    progress: Callable[[int], None],
+    max_charts: int | None = None,
+    extra_files: Iterable[tuple[str, str | bytes]] = (),
+) -> int:
+    """Write every page and the ``extra_files`` into a directory, and return the number of files written.
+
+    ``progress`` is called with the number of files written so far. ``max_charts`` is the number of newest runs that get charts,
+    or None for all runs.
+    """
+    _reject_foreign_directory(folder)
+    _create_directory(folder, root=folder)
+    with _export_lock(folder):
+        written, folders = {folder / MARKER_FILE}, {folder}
+        for count, (path, text) in enumerate(chain(extra_files, site.every(max_charts=max_charts)), start=1):
+            file = folder / path
+            if file.parent not in folders:
+                _create_directory(file.parent, root=folder)
+                folders.add(file.parent)
+            _write_atomically(file, text)
+            written.add(file)
+            progress(count)
+        _remove_stale_files(folder, written)
+    return len(written) - 1
+
+
+@contextmanager
+def _export_lock(folder: Path) -> Iterator[None]:
+    """Lock the directory during an export, because two exports would delete each other's pages.
+
+    The lock is released when the process exits. It is held on the marker file, because network file systems lock only files
+    that are open for writing.
+    """
+    marker = folder / MARKER_FILE
+    with _translate_write_errors(marker):
+        if marker.is_symlink():
+            marker.unlink()
+        descriptor = os.open(marker, os.O_WRONLY | os.O_CREAT | os.O_NOFOLLOW | os.O_CLOEXEC, 0o666)
+    try:
+        with _translate_write_errors(marker):
+            _lock_or_fail(descriptor, folder)
+            os.pwrite(descriptor, b"made by meshkit-chaos dashboard export\n", 0)
+        yield
+    finally:
+        os.close(descriptor)
+
+
+def _lock_or_fail(descriptor: int, folder: Path) -> None:
+    """Take an exclusive lock without waiting. Raise UsageError if another export holds it."""
+    try:
+        fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
+    except BlockingIOError:
+        raise UsageError(
+            f"another export is writing into {folder}", hint="wait for it to finish, or choose another directory"
+        ) from None
+
+
+def _create_directory(directory: Path, *, root: Path) -> None:
+    """Create a directory and its parents. Raise UsageError if the path below ``root`` contains a symbolic link."""
+    for ancestor in (directory, *directory.parents):
+        if ancestor == root:
+            break
+        if ancestor.is_symlink():
+            raise UsageError(
+                f"{ancestor} is a symbolic link, which the export does not follow",
+                hint="remove the link, or choose a new directory",
+            )
+    with _translate_write_errors(directory):
+        directory.mkdir(parents=True, exist_ok=True)
+
+
+def _write_atomically(file: Path, content: str | bytes) -> None:
+    """Write a temporary file and rename it into place. A symbolic link at that path is replaced, not followed."""
+    temp = file.with_name(TEMP_FILE)
+    with _translate_write_errors(file):
+        temp.unlink(missing_ok=True)
+        try:
+            temp.write_bytes(content.encode() if isinstance(content, str) else content)
+            temp.replace(file)
+        except OSError:
+            temp.unlink(missing_ok=True)
+            raise
+
+
+@contextmanager
+def _translate_write_errors(path: Path) -> Iterator[None]:
+    """Convert an OSError in the context into a UsageError which reports that ``path`` cannot be written."""
+    try:
+        yield
+    except OSError as error:
+        hint = "choose a new directory that you can write to, on a disk with free space"
+        raise UsageError(f"{path} cannot be written: {error.strerror}", hint=hint) from error
+
+
+def _reject_foreign_directory(folder: Path) -> None:
+    """Raise UsageError if the directory is neither empty nor an earlier export."""
+    if folder.is_dir() and any(folder.iterdir()) and not (folder / MARKER_FILE).is_file():
+        raise UsageError(
+            f"{folder} contains files that are not from a dashboard export", hint="choose a new directory, or an earlier export"
+        )
+
+
+def _remove_stale_files(folder: Path, written: set[Path]) -> None:
+    """Delete the pages, badges and evidence bundles that this export did not write."""
+    bundles = (file for file in folder.rglob("*.tar.gz") if folder / "evidence" in file.parents)
+    for old in [*folder.rglob("*.html"), *folder.rglob("*.svg"), *bundles]:
+        if old not in written:
+            old.unlink()
+
+
+def collect_evidence_files(
+    reader: OverviewReader, download: Callable[[str], Download | None], *, max_runs: int
+) -> Iterator[tuple[str, bytes]]:
+    """Yield the export path and content of the evidence and log archives of the newest runs.
+
+    Altered files are skipped. ``max_runs`` should equal the number of runs that get charts.
+    """
+    remaining = max_runs
+    for invocation in reader.invocations():
+        if remaining <= 0:
+            return
+        found = reader.invocation(invocation.invocation)
+        remaining -= sum(len(one.runs) for one in found[1]) if found is not None else 0
+        for path in (paths.evidence_url(invocation.invocation, here=""), paths.logs_url(invocation.invocation, here="")):
+            with contextlib.suppress(HistoryProblem):
+                if path and (file := download(path.removeprefix(EVIDENCE_FOLDER))) is not None:
+                    yield path, file.data

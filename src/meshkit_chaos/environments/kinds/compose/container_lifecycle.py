@@ -1,0 +1,127 @@
+"""Idempotent actions that kill, stop, pause, resume and start a member's container, and the wait for readiness."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from typing import Final
+
+from meshkit_chaos.environments.drain_request import RunCheck
+from meshkit_chaos.environments.kinds.compose.containers import Container, ProjectContainers
+from meshkit_chaos.environments.kinds.compose.engine_client import GONE_OR_BUSY
+from meshkit_chaos.environments.kinds.compose.logs import fetch_log_tail
+from meshkit_chaos.environments.secrets import Redactor
+from meshkit_chaos.errors import EnvironmentProblem
+from meshkit_chaos.slo import Check, CheckResult, CommandCheck, Duration
+
+_POLL_INTERVAL_S: Final = 0.05
+_REQUEST_TIMEOUT: Final = Duration(10**9)
+_COMMAND_TIMEOUT: Final = Duration(5 * 10**9)
+_NETWORK_CLEANUP_S: Final = 2.0
+"""Added to the stop timeout, because the Engine reports an exit only after it has removed the container's network."""
+_KILL_TIMEOUT_S: Final = 10.0
+
+
+def timeout_for_check(check: Check) -> Duration:
+    """Return the timeout for a readiness or role check. Commands get longer, because ``docker exec`` is slow."""
+    return _COMMAND_TIMEOUT if isinstance(check, CommandCheck) else _REQUEST_TIMEOUT
+
+
+class ContainerLifecycle:
+    """Kills, stops, pauses, resumes and starts containers. Every method raises EnvironmentProblem."""
+
+    def __init__(self, containers: ProjectContainers, *, ask: RunCheck, redactor: Redactor) -> None:
+        self._containers, self._engine = containers, containers.engine
+        self._run_check, self._redactor = ask, redactor
+
+    async def kill(self, member: str) -> None:
+        """Kill a member's container. The Engine treats this as a manual stop, so no restart policy applies."""
+        if not await self._signal_and_wait(member, lambda _: "SIGKILL", within_s=_KILL_TIMEOUT_S):
+            raise EnvironmentProblem(f"{member} is still running {_KILL_TIMEOUT_S:g} s after it was killed")
+
+    async def stop(self, member: str, within: Duration) -> None:
+        """Send a member's container its stop signal, and raise if it does not exit ``within`` the limit.
+
+        This avoids ``docker stop``, which eventually kills the container.
+        """
+        if not await self._signal_and_wait(member, _stop_signal, within_s=within.seconds + _NETWORK_CLEANUP_S):
+            raise EnvironmentProblem(
+                f"{member} did not exit within {within} of the stop signal",
+                hint="increase `stop_within`; if the program does not handle the signal, set `init: true` in its Compose "
+                "service",
+            )
+
+    async def _signal_and_wait(self, member: str, signal: Callable[[Container], str], *, within_s: float) -> bool:
+        """Send a signal to a member's container, and return whether the container exited in time."""
+        container = await self._containers.find(member)
+        if container is None or container.exit_status is not None:
+            return True
+        try:
+            async with asyncio.timeout(within_s):
+                await self._engine.request("POST", f"{container.path}/kill", allow=GONE_OR_BUSY, signal=signal(container))
+                while (  # noqa: ASYNC110  # the state is polled
+                    (current := await self._containers.find(member)) and current.up and current.identity == container.identity
+                ):  # a restart policy may be faster than the Engine's `wait`
+                    await asyncio.sleep(_POLL_INTERVAL_S)
+        except TimeoutError:
+            return False
+        return True
+
+    async def pause(self, member: str) -> None:
+        if (container := await self._containers.find(member)) is not None and container.up and not container.paused:
+            await self._engine.request("POST", f"{container.path}/pause", allow=GONE_OR_BUSY)
+
+    async def resume(self, member: str) -> None:
+        if (container := await self._containers.find(member)) is not None and container.paused:
+            await self._engine.request("POST", f"{container.path}/unpause", allow=GONE_OR_BUSY)
+
+    async def start(self, member: str) -> None:
+        if not (container := await self._containers.require(member)).up:
+            await self._engine.request("POST", f"{container.path}/start")
+
+    async def reattach_sidecars(self, member: str) -> None:
+        """Restart the containers that share the network of a member that was restarted.
+
+        Until they restart, they stay in the member's old network namespace and can reach nothing.
+        """
+        owner = await self._containers.require(member)
+        for listed in (await self._containers.listed()).values():
+            if listed.up and not listed.paused and listed.shared_network in owner.network_references:
+                sidecar = await self._containers.find_by_id(listed.id)
+                if sidecar is not None and sidecar.started_at < owner.started_at:
+                    await self._engine.request("POST", f"{sidecar.path}/restart", t=1)
+
+    async def wait_until_ready(self, name: str, check: Check | None, within: Duration, *, may_exit: bool = False) -> None:
+        """Wait until the check passes or, without a check, until the container is healthy.
+
+        With ``may_exit``, a container that exits with code 0 also counts as ready.
+        """
+        container, last = await self._containers.require(name), CheckResult(False, "it has not been checked yet")
+        try:
+            async with asyncio.timeout(within.seconds):
+                while (status := container.exit_status) is None:
+                    if (last := await self._check_readiness(name, container, check)).ok:
+                        return
+                    await asyncio.sleep(_POLL_INTERVAL_S)
+                    container = await self._containers.require(name)
+        except TimeoutError:
+            message = f"{name} was not ready within {within}: {last.detail}"
+        except asyncio.CancelledError as error:
+            error.add_note(f"{name} was not ready: {last.detail}")
+            raise
+        else:
+            if may_exit and status == 0:
+                return
+            message = f"{name} exited with code {status} before it was ready"
+        raise EnvironmentProblem(message, hint=await fetch_log_tail(self._engine, container, self._redactor))
+
+    async def _check_readiness(self, name: str, container: Container, check: Check | None) -> CheckResult:
+        if not container.up:
+            return CheckResult(False, "it keeps being restarted")
+        if check is not None:
+            return await self._run_check(name, check, timeout_for_check(check))
+        return CheckResult(container.health == "healthy", f"its health check reports {container.health}")
+
+
+def _stop_signal(container: Container) -> str:
+    return container.facts["Config"].get("StopSignal") or "SIGTERM"

@@ -1,0 +1,150 @@
+"""A small client for the Docker Engine's HTTP API.
+
+A local socket is opened directly. Any other Engine (TLS, SSH, a context) is reached through ``docker system dial-stdio``, so
+that keys and certificates work exactly as they do for the user's own ``docker``.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import json
+import socket
+import ssl
+from collections.abc import AsyncIterator, Collection, Mapping
+from http import HTTPStatus
+from typing import Any, Final
+
+import httpcore2
+import httpx2
+
+from meshkit_chaos.environments.kinds.compose.docker_cli import build_docker_env
+from meshkit_chaos.errors import EnvironmentProblem
+from meshkit_chaos.network.http_clients import MemberTransport
+from meshkit_chaos.network.isolated_network import Streams
+
+GONE: Final = (HTTPStatus.NOT_FOUND,)
+GONE_OR_BUSY: Final = (HTTPStatus.NOT_FOUND, HTTPStatus.CONFLICT)
+_LIMITS: Final = httpx2.Limits(max_connections=32, max_keepalive_connections=16, keepalive_expiry=60)
+_TIMEOUT_S: Final = 30
+_FRAME_HEADER_BYTES: Final = 8
+
+
+class DockerEngine:
+    """A client for one Docker Engine. Every method raises EnvironmentProblem.
+
+    ``variables`` are the environment variables that select the Engine, as ``detect_engine`` returns them.
+    """
+
+    def __init__(self, variables: Mapping[str, str]) -> None:
+        self.variables = dict(variables)
+        self.name = variables.get("DOCKER_HOST") or f"context {variables.get('DOCKER_CONTEXT')}"
+        self._dialers: list[asyncio.subprocess.Process] = []
+        unused = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+        transport = MemberTransport(tls=unused, limits=_LIMITS, connect=lambda _host, _port: self._connect())
+        self._client = httpx2.AsyncClient(transport=transport, base_url="http://docker", trust_env=False, timeout=_TIMEOUT_S)
+
+    async def request(
+        self, method: str, path: str, *, body: object = None, allow: Collection[int] = (), **query: str | int
+    ) -> httpx2.Response:
+        """Send a request to the Engine and return the response. ``allow`` lists the error statuses that do not raise."""
+        try:
+            response = await self._client.request(method, path, params=query, json=body)
+        except httpx2.HTTPError as error:
+            raise await self._unreachable_error(error) from error
+        if response.is_error and response.status_code not in allow:
+            raise EnvironmentProblem(f"Docker rejected {method} {path}: {_error_message(response)}")
+        return response
+
+    async def get(self, path: str, **query: str | int) -> Any:
+        """Send a GET request and return the decoded JSON, or None if the resource does not exist."""
+        response = await self.request("GET", path, body=None, allow=GONE, **query)
+        return None if response.is_error else response.json()
+
+    async def list_by_label(self, kind: str, label: str) -> list[dict[str, Any]]:
+        """List the ``containers``, ``networks`` or ``volumes`` that have a label, given as NAME=VALUE."""
+        filters = json.dumps({"label": [label]})
+        if kind == "containers":
+            return list(await self.get("/containers/json", all=1, filters=filters))
+        found = await self.get(f"/{kind}", filters=filters)
+        return list((found["Volumes"] if kind == "volumes" else found) or ())
+
+    async def remove_container(self, container: str) -> None:
+        """Remove a container with its anonymous volumes, and wait until it is gone.
+
+        This also waits if another client had already started the removal.
+        """
+        response = await self.request("DELETE", f"/containers/{container}", allow=GONE_OR_BUSY, force=1, v=1)
+        if response.status_code == HTTPStatus.CONFLICT:
+            for _ in range(100):
+                if await self.get(f"/containers/{container}/json") is None:
+                    return
+                await asyncio.sleep(0.05)
+            raise EnvironmentProblem(f"Docker could not remove a container: {_error_message(response)}")
+
+    @contextlib.asynccontextmanager
+    async def attach(self, container: str) -> AsyncIterator[httpcore2.AsyncNetworkStream]:
+        """Attach to a running container, and yield a stream to its stdin and from its multiplexed stdout."""
+        path = f"/containers/{container}/attach?stream=1&stdin=1&stdout=1"
+        try:
+            async with self._client.stream("POST", path, headers={"Connection": "Upgrade", "Upgrade": "tcp"}) as response:
+                if response.status_code != HTTPStatus.SWITCHING_PROTOCOLS:
+                    raise EnvironmentProblem(f"Docker could not attach to {container}: status {response.status_code}")
+                yield response.extensions["network_stream"]
+        except (httpx2.HTTPError, httpcore2.NetworkError) as error:
+            raise await self._unreachable_error(error) from error
+
+    async def aclose(self) -> None:
+        await self._client.aclose()
+        for dialer in self._dialers:
+            with contextlib.suppress(ProcessLookupError):
+                dialer.kill()
+            await dialer.communicate()
+        self._dialers.clear()
+
+    async def _connect(self) -> Streams:
+        """Open a connection to the Engine, by its Unix socket or through ``docker system dial-stdio``."""
+        if self.name.startswith("unix://"):
+            return await asyncio.open_unix_connection(self.name.removeprefix("unix://"))
+        our_end, child_end = socket.socketpair()
+        with our_end, child_end:
+            dialer = await asyncio.create_subprocess_exec(
+                *("docker", "system", "dial-stdio"),
+                env=build_docker_env(self.variables),
+                stdin=child_end.fileno(),
+                stdout=child_end.fileno(),
+                stderr=asyncio.subprocess.PIPE,
+                start_new_session=True,  # Ctrl-C must not close the connection needed for rollback
+            )
+            self._dialers = [*(one for one in self._dialers if one.returncode is None), dialer]
+            return await asyncio.open_unix_connection(sock=our_end.dup())
+
+    async def _unreachable_error(self, error: Exception) -> EnvironmentProblem:
+        """Build the error for an unresponsive Engine, preferring the stderr of ``dial-stdio`` as the reason."""
+        reason = str(error) or type(error).__name__
+        if self._dialers and (errors := self._dialers[-1].stderr) is not None:
+            with contextlib.suppress(TimeoutError, RuntimeError):  # still running, or another request is reading it
+                reason = (await asyncio.wait_for(errors.read(), 0.5)).decode(errors="replace").strip() or reason
+        hint = "start Docker, or select another Engine with DOCKER_HOST; `docker info` must work for this user"
+        return EnvironmentProblem(f"the Docker Engine at {self.name} does not respond: {reason}", hint=hint)
+
+
+def _error_message(response: httpx2.Response) -> str:
+    """Return the message in an error response of the Engine, or else its status code."""
+    try:
+        return str(response.json()["message"])
+    except (ValueError, LookupError, TypeError):
+        return f"status {response.status_code}"
+
+
+def strip_frame_headers(data: bytes) -> bytes:
+    """Return the payload of Docker's multiplexed output stream, which containers without a terminal produce.
+
+    Each frame starts with an eight-byte header, whose last four bytes are the frame's length.
+    """
+    pieces, offset = [], 0
+    while offset + _FRAME_HEADER_BYTES <= len(data):
+        end = offset + _FRAME_HEADER_BYTES + int.from_bytes(data[offset + 4 : offset + _FRAME_HEADER_BYTES], "big")
+        pieces.append(data[offset + _FRAME_HEADER_BYTES : end])
+        offset = end
+    return b"".join(pieces)

@@ -1,0 +1,109 @@
+"""Builds the state of a Compose environment from its description, without contacting Docker.
+
+Every template is filled in, except for secrets.
+"""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Final
+
+from msgspec import structs
+
+from meshkit_chaos.clock import boot_id
+from meshkit_chaos.environments.kinds.driver import EnvironmentRequest
+from meshkit_chaos.environments.secrets import with_absolute_paths
+from meshkit_chaos.environments.state import EnvironmentState, MemberSpec
+from meshkit_chaos.environments.template_values import environment_values, joined_values, with_variables
+from meshkit_chaos.environments.templates import render
+from meshkit_chaos.scenario.environment import (
+    ClientDescription,
+    EnvironmentDescription,
+    MemberDescription,
+    ProgramDescription,
+    binary_name_of,
+)
+from meshkit_chaos.scenario.kinds.compose.kind import compose_settings_of
+from meshkit_chaos.scenario.lint.reachable_thresholds import address_templates
+
+_ENGINE_PREFIX: Final = "engine."
+"""The prefix, in every member's template values, of the variables that selected the Engine."""
+
+
+def saved_engine_variables(state: EnvironmentState) -> dict[str, str]:
+    """Return the variables that select the Engine on which the environment was created.
+
+    A later ``recover`` must use that Engine, whichever Engine its shell selects.
+    """
+    values = state.members[0].values
+    return {name.removeprefix(_ENGINE_PREFIX): text for name, text in values.items() if name.startswith(_ENGINE_PREFIX)}
+
+
+def project_name_for_marker(marker: str) -> str:
+    """Return the Compose project name for an environment marker.
+
+    Compose labels everything with the project name, so all containers, networks and volumes carry the marker.
+    """
+    return f"chaos-{marker.lower()}"
+
+
+def project_name_of(state: EnvironmentState) -> str:
+    """Return the environment's Compose project name: the configured one, or else one derived from its marker."""
+    return compose_settings_of(state.description).project or project_name_for_marker(state.marker)
+
+
+def binaries_directory(folder: Path) -> Path:
+    """Return the directory for the verified copies of the binaries that are mounted into containers."""
+    return folder.absolute() / "binaries"
+
+
+def resolve_state(request: EnvironmentRequest, engine: Mapping[str, str]) -> EnvironmentState:
+    """Build the environment's state from a request, with all templates except secrets filled in.
+
+    Each member's host is its name, and its ports are the ports inside its container.
+    """
+    description = with_absolute_paths(with_variables(request.description, request.variables))
+    numbers = compose_settings_of(description).ports | {member.name: member.numbers for member in description.members}
+    ports = {one.name: {name: str(numbers[one.name][name]) for name in one.ports} for one in description.all_programs}
+    shared = environment_values(description, {}) | {f"{_ENGINE_PREFIX}{name}": text for name, text in engine.items()}
+    shared |= {f"binary.{name}": str(binaries_directory(request.folder) / name) for name in description.binaries}
+    for other in description.others:
+        shared |= address_templates(other, other.name, ports[other.name])
+    values = {
+        name: shared
+        | {"member.name": name, "member.host": name, "member.container": name, "member.index": str(index)}
+        | {f"member.port.{port}": number for port, number in own.items()}
+        for index, (name, own) in enumerate(ports.items(), start=1)
+    }
+    joined = joined_values(description, values)
+    members = tuple(_build_member_spec(one, description, values[one.name] | joined) for one in description.all_programs)
+    return EnvironmentState(
+        id=request.id,
+        marker=request.marker,
+        owner=os.getuid(),
+        boot=boot_id(),
+        data="",
+        description=description,
+        members=members,
+    )
+
+
+def _build_member_spec(
+    described: ProgramDescription, description: EnvironmentDescription, values: dict[str, str]
+) -> MemberSpec:
+    """Build the spec of a member, client or dependency, with its templates filled in."""
+    spec = MemberSpec(name=described.name, argv=(), env={}, folder="", log="", values=values)
+    if not isinstance(described, MemberDescription):
+        client = isinstance(described, ClientDescription)
+        return structs.replace(spec, metrics=render(described.metrics, values), client=client, dependency=not client)
+    joining = description.membership.env if description.membership is not None else {}
+    return structs.replace(
+        spec,
+        argv=tuple(render(text, values) for text in described.command),
+        env={name: render(text, values) for name, text in described.env.items()},
+        joining={name: render(text, values) for name, text in joining.items()},
+        binary=binary_name_of(described.command),
+        metrics=render(description.metrics.url, values) if description.metrics else "",
+    )

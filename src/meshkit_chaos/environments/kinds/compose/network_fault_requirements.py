@@ -1,0 +1,80 @@
+"""What network faults require of the Docker Engine: the helper image, and a kernel with nftables, htb and netem."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Mapping
+from typing import Final
+
+from meshkit_chaos.environments.kinds.compose.compose_commands import IMAGE_TIMEOUT_S
+from meshkit_chaos.environments.kinds.compose.docker_cli import build_docker_env
+from meshkit_chaos.environments.kinds.compose.engine_client import DockerEngine
+from meshkit_chaos.environments.kinds.compose.network_helper_containers import HELPER_BUILD_CONTEXT
+from meshkit_chaos.environments.tool_output import capture_output
+from meshkit_chaos.errors import EnvironmentProblem
+from meshkit_chaos.faults import CATALOGUE
+from meshkit_chaos.plan import InjectNode, Plan
+from meshkit_chaos.scenario.kinds.compose.settings import HELPER_IMAGE
+
+_FEATURE_TESTS: Final = {
+    "nftables": "nft add table inet trial",
+    "htb": "tc qdisc replace dev lo root handle 1: htb",
+    "netem": "tc qdisc replace dev lo root handle 2: netem",
+}
+QDISCS_BY_FAULT: Final = {"bandwidth": ("htb",)} | dict.fromkeys(
+    ("latency", "duplication", "reordering", "corruption"), ("htb", "netem")
+)
+"""The queueing disciplines that each fault needs in addition to nftables."""
+_CONFINEMENT_OPTIONS: Final = (
+    "--network=none",
+    "--cap-drop=ALL",
+    "--cap-add=NET_ADMIN",
+    "--security-opt=no-new-privileges",
+    "--read-only",
+)
+
+
+def list_network_faults(plan: Plan) -> list[str]:
+    """Return the names of the network faults that the plan injects."""
+    faults = dict.fromkeys(node.step.fault for node in plan.nodes if isinstance(node, InjectNode))
+    return [fault for fault in faults if "shape" in CATALOGUE[fault].pulls]
+
+
+def describe_unsupported_faults(plan: Plan, missing: Mapping[str, str]) -> Iterator[str]:
+    """Yield a reason for each network fault of the plan that needs a ``missing`` kernel feature.
+
+    ``missing`` is the result of ``find_missing_kernel_features``.
+    """
+    for fault in list_network_faults(plan):
+        if feature := next((feature for feature in ("nftables", *QDISCS_BY_FAULT.get(fault, ())) if feature in missing), None):
+            yield f"the fault {fault} needs {feature} in the kernel of the Docker Engine, and {missing[feature]}"
+
+
+async def ensure_helper_image(engine: DockerEngine, image: str, report: Callable[[str], None]) -> None:
+    """Build the default helper image or pull a custom one, unless the Engine has it. Raises EnvironmentProblem."""
+    if await engine.get(f"/images/{image}/json") is not None:
+        return
+    action, args = (
+        ("building", ("build", f"--tag={image}", str(HELPER_BUILD_CONTEXT)))
+        if image == HELPER_IMAGE
+        else ("pulling", ("pull", "--", image))
+    )
+    report(f"{action} {image}, which injects network faults")
+    try:
+        await capture_output(
+            ("docker", *args), what=f"{action} {image}", env=build_docker_env(engine.variables), within_s=IMAGE_TIMEOUT_S
+        )
+    except EnvironmentProblem as error:
+        raise EnvironmentProblem(error.message, hint="set compose.helper_image to an image that has sh, nft and tc") from error
+
+
+async def find_missing_kernel_features(engine: DockerEngine, image: str) -> dict[str, str]:
+    """Test nftables, htb and netem in an isolated helper container, and return the error of each that fails.
+
+    This uses ``docker run``, which continues if this process is killed: the Engine never removes a container that was created
+    but not started. Raises EnvironmentProblem.
+    """
+    script = "; ".join(f"said=$({line} 2>&1) || echo {feature} $said" for feature, line in _FEATURE_TESTS.items())
+    argv = ("docker", "run", "--rm", *_CONFINEMENT_OPTIONS, "--user=0", "--entrypoint=sh", "--", image, "-fc", script)
+    output = await capture_output(argv, what=f"the helper container ({image})", env=build_docker_env(engine.variables))
+    failed = (line.partition(" ") for line in output.decode(errors="replace").splitlines())
+    return {feature: f"the helper container ({image}) reported: {message[:200]}" for feature, _, message in failed}

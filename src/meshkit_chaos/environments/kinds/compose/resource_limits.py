@@ -1,0 +1,136 @@
+"""CPU and memory limits on containers: applied through the Engine in layers, and measured while active."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from pathlib import Path
+from typing import Final
+
+from msgspec import Struct
+
+from meshkit_chaos.clock import SystemClock
+from meshkit_chaos.environments.kinds.compose.containers import Container, ProjectContainers
+from meshkit_chaos.environments.kinds.compose.cpu_and_memory_settings import (
+    LIMIT_SETTINGS,
+    RESOURCES,
+    ResourceUsage,
+    compute_memory_limit,
+)
+from meshkit_chaos.environments.kinds.compose.network_rules import layer_key
+from meshkit_chaos.environments.kinds.compose.undo_records import UndoRecords
+from meshkit_chaos.errors import EnvironmentProblem
+from meshkit_chaos.faults import ConditionName, CpuLimit, MemoryLimit, Reading, condition_name
+from meshkit_chaos.faults.figures import Figure
+
+_MEASURE_INTERVAL_S: Final = 0.25
+
+
+class _LimitLayer(Struct, frozen=True, kw_only=True):
+    """The undo record of one limit on one member. ``before`` holds the container's original settings."""
+
+    member: str
+    name: str
+    lever: ConditionName
+    limit: float
+    before: dict[str, int]
+
+
+class ContainerLimits:
+    """Applies, measures and removes CPU and memory limits. Every method raises EnvironmentProblem.
+
+    A limit is part of a container's settings, so it survives a restart.
+    """
+
+    def __init__(self, containers: ProjectContainers, folder: Path) -> None:
+        self._containers, self._engine = containers, containers.engine
+        self._notes = UndoRecords(folder / "limits", _LimitLayer)
+        self._meters: dict[str, asyncio.Task[None]] = {}
+        self._usage: dict[tuple[str, ConditionName], tuple[ResourceUsage, ResourceUsage]] = {}
+
+    async def impose(self, member: str, layer: str, condition: CpuLimit | MemoryLimit) -> None:
+        """Apply a CPU or memory limit to a member as a named layer, and start measuring the member's usage."""
+        container, lever = await self._containers.require(member), condition_name(condition)
+        if isinstance(condition, CpuLimit):
+            usage, limit = None, condition.share
+        else:
+            usage = await self._fetch_usage(container)
+            limit = compute_memory_limit(condition, usage)
+        current = {name: container.facts["HostConfig"][name] for name in LIMIT_SETTINGS}
+        before = next((one.before for one in self._layers(member)), current)
+        self._notes.write(
+            layer_key(member, layer), _LimitLayer(member=member, name=layer, lever=lever, limit=limit, before=before)
+        )
+        await self._apply_strictest(member, lever)
+        self._usage.pop((member, lever), None)
+        if usage is not None:
+            self._usage[member, lever] = (usage, usage)
+        if member not in self._meters or self._meters[member].done():
+            self._meters[member] = asyncio.create_task(self._track_usage(member))
+
+    async def lift(self, member: str, layer: str, lever: ConditionName) -> None:
+        """Remove one limit layer from a member, and apply the strictest limit that remains."""
+        await self._apply_strictest(member, lever, without=layer)
+        self._notes.delete(layer_key(member, layer))
+        self._usage.pop((member, lever), None)  # usage under this layer proves nothing about the others
+
+    def seen(self, member: str, container: Container) -> dict[str, Reading]:
+        """Return the measurements of each limit on a member's container, by layer.
+
+        A limit without an undo record is listed under its value, which makes it part of the fingerprint.
+        """
+        readings: dict[str, Reading] = {}
+        for lever, resource in RESOURCES.items():
+            first, last = self._usage.get((member, lever), (ResourceUsage(), ResourceUsage()))
+            limit = resource.limit(container.facts["HostConfig"])
+            layers = [one.name for one in self._layers(member) if one.lever == lever]
+            figures = resource.measure(limit, first, last) | {Figure.PROCESSES_OUTSIDE: float(not limit)}
+            readings |= dict.fromkeys(layers, Reading.of(lever, figures))
+            if limit and not layers:
+                readings[f"{lever} {limit:.12g}"] = Reading(lever=lever)
+        return readings
+
+    async def reapply(self, member: str) -> None:
+        """Apply the limits of a member's previous container to its new container."""
+        for lever in {layer.lever for layer in self._layers(member)}:
+            await self._apply_strictest(member, lever)
+
+    async def close(self) -> None:
+        for meter in self._meters.values():
+            meter.cancel()
+        await asyncio.gather(*self._meters.values(), return_exceptions=True)
+
+    def _layers(self, member: str) -> list[_LimitLayer]:
+        return [layer for layer in self._notes.all().values() if layer.member == member]
+
+    async def _apply_strictest(self, member: str, lever: ConditionName, *, without: str = "") -> None:
+        """Set a member's limit to the strictest of its own limit and its layers, ignoring the layer ``without``."""
+        layers, resource = [one for one in self._layers(member) if one.lever == lever], RESOURCES[lever]
+        if layers and (container := await self._containers.find(member)) is not None:
+            limits = [resource.limit(layers[0].before), *(one.limit for one in layers if one.name != without)]
+            body = resource.build_update(layers[0].before, min(filter(None, limits), default=0))
+            await self._engine.request("POST", f"{container.path}/update", body=body)
+
+    async def _fetch_usage(self, container: Container) -> ResourceUsage:
+        stats = await self._engine.get(f"{container.path}/stats", stream=0, **{"one-shot": 1})
+        if not stats or not (usage := ResourceUsage.read(stats, SystemClock().monotonic_ns())).cpu_ns:
+            raise EnvironmentProblem(
+                f"Docker has no statistics for the container {container.id[:12]}, because it is not running"
+            )
+        return usage
+
+    async def _track_usage(self, member: str) -> None:
+        """Keep recording a member's first and latest resource usage while a limit is active.
+
+        This runs in the background, because older Engines respond only once per second.
+        """
+        while self._layers(member):
+            with contextlib.suppress(EnvironmentProblem):
+                usage = await self._fetch_usage(await self._containers.require(member))
+                for lever in {layer.lever for layer in self._layers(member)}:
+                    first, last = self._usage.get((member, lever), (usage, usage))
+                    self._usage[member, lever] = (
+                        first if usage.cpu_ns >= last.cpu_ns else usage,
+                        usage,
+                    )  # a restart counts from 0
+            await asyncio.sleep(_MEASURE_INTERVAL_S)

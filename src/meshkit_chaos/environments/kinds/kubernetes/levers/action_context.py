@@ -1,0 +1,113 @@
+"""The shared context of actions on pods: the namespace, its pods, its Lease, and the labels that identify faults."""
+
+from __future__ import annotations
+
+import asyncio
+import secrets
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
+from contextlib import asynccontextmanager
+from dataclasses import dataclass
+from typing import Final, TypeVar
+
+from meshkit_chaos.environments.kinds.kubernetes.client.api import KubeApi
+from meshkit_chaos.environments.kinds.kubernetes.client.resources import KubeObject, dig
+from meshkit_chaos.environments.kinds.kubernetes.lease import NamespaceLease
+from meshkit_chaos.environments.kinds.kubernetes.member_pods import WorkloadPods
+from meshkit_chaos.errors import EnvironmentProblem
+from meshkit_chaos.scenario.kinds.kubernetes.settings import KubernetesSettings
+from meshkit_chaos.slo import Duration
+
+LABEL_PREFIX: Final = "meshkit-chaos/"
+T = TypeVar("T")
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ActionContext:
+    """The API client, pods, Lease and timeouts that all actions on one environment's pods share.
+
+    ``action_timeout`` limits how long the cluster may take to carry out an action. ``stop_within`` and ``ready_within`` limit
+    how long a member may take to exit and to become ready.
+    """
+
+    api: KubeApi
+    mesh: KubernetesSettings
+    pods: WorkloadPods
+    lease: NamespaceLease
+    marker: str
+    action_timeout: Duration
+    stop_within: Duration
+    ready_within: Duration
+
+    @property
+    def namespace(self) -> str:
+        return self.mesh.namespace
+
+    def metadata(self, prefix: str, member: str, **notes: str) -> KubeObject:
+        """Return the metadata for a new fault object: a random name, labels, annotations and the Lease as its owner.
+
+        The name is short, because Chaos Mesh builds annotation keys from it.
+        """
+        labels = {"namespace": self.namespace, "marker": self.marker, "member": member}
+        return {
+            "name": f"{prefix}-{secrets.token_hex(4)}",
+            "labels": {LABEL_PREFIX + key: value for key, value in labels.items()},
+            "annotations": {LABEL_PREFIX + key: value for key, value in notes.items()},
+            "ownerReferences": [self.lease.owner_reference],
+        }
+
+    def helper_metadata(self, prefix: str, member: str, **notes: str) -> KubeObject:
+        """Return the metadata for a new helper pod.
+
+        A helper in another namespace has no owner, because the cluster would treat that owner as gone.
+        """
+        metadata = self.metadata(prefix, member, **notes)
+        if self.mesh.helper_namespace != self.namespace:
+            del metadata["ownerReferences"]
+        return metadata
+
+    def fault_selector(self, member: str = "") -> str:
+        """Return the label selector for this environment's faults on a member or, without one, all faults in the namespace."""
+        return (
+            f"{LABEL_PREFIX}marker={self.marker},{LABEL_PREFIX}member={member}"
+            if member
+            else f"{LABEL_PREFIX}namespace={self.namespace}"
+        )
+
+    def explain_not_ready(self, member: str) -> str:
+        """Return the reason why a member's pod is not ready."""
+        pod = self.pods.last.get(member)
+        return pod.not_ready_reason if pod is not None else "it has no pod"
+
+
+def read_metadata(obj: KubeObject, key: str) -> str:
+    """Return the value of one of this tool's labels or annotations on an object, or "" if it is missing."""
+    return str({**dig(obj, "metadata.labels", {}), **dig(obj, "metadata.annotations", {})}.get(LABEL_PREFIX + key, ""))
+
+
+@asynccontextmanager
+async def fail_after(limit: Duration, failure: str, explain: Callable[[], str] = str, *, hint: str = "") -> AsyncIterator[None]:
+    """Limit the duration of the block, and raise EnvironmentProblem with ``failure`` and ``explain()`` on a timeout.
+
+    If the block is cancelled earlier, the same message is added to the cancellation as a note.
+    """
+    try:
+        async with asyncio.timeout(limit.seconds):
+            yield
+    except TimeoutError:
+        raise EnvironmentProblem(f"{failure} within {limit}: {explain()}".removesuffix(": "), hint=hint) from None
+    except asyncio.CancelledError as error:
+        error.add_note(f"{failure}: {explain()}".removesuffix(": "))
+        raise
+
+
+async def gather_all(awaitables: Iterable[Awaitable[T]]) -> list[T]:
+    """Like ``asyncio.gather``, but raise a failure only after all awaitables have finished.
+
+    This ensures that no injection is still in progress when the revert starts.
+    """
+    results = []
+    for result in await asyncio.gather(*awaitables, return_exceptions=True):
+        if isinstance(result, BaseException):
+            raise result
+        results.append(result)
+    return results

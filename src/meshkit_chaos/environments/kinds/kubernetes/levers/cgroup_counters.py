@@ -1,0 +1,66 @@
+"""Parses the cgroup counters that ``meter.sh`` prints, and computes a container's usage between two samples.
+
+A pod's cgroup is limited to the sum of its containers' limits. With one container both limits are equal, and the kernel may
+count a hit on either cgroup, so the counts of both are added.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+from dataclasses import dataclass
+from typing import Final
+
+_UPTIME: Final = re.compile(r"\d+\.\d+(?= )")
+_COUNTER: Final = re.compile(r"(\S+)/([\w.]+):(?:([a-z_]+) )?(\d+)")
+_POD_CGROUP: Final = "."
+_LIMIT_HIT_COUNTERS: Final = {"cpu": ("nr_throttled",), "memory": ("max", "memory.failcnt", "memory.memsw.failcnt")}
+
+
+@dataclass(frozen=True, slots=True)
+class CgroupSample:
+    """One sample of a pod's cgroup counters, for cgroup v1 or v2.
+
+    ``at`` is the node's uptime in seconds. ``groups`` holds the counters of each cgroup.
+    """
+
+    at: float
+    groups: Mapping[str, Mapping[str, int]]
+
+    @classmethod
+    def parse(cls, line: str) -> CgroupSample | None:
+        """Parse a line of ``meter.sh`` output. Return None if the line is not a sample."""
+        if (uptime := _UPTIME.match(line)) is None:
+            return None
+        groups: dict[str, dict[str, int]] = {}
+        for group, file, key, value in _COUNTER.findall(line):
+            if "conmon" not in group:  # the cgroup of CRI-O's monitor also has the container's id in its name
+                groups.setdefault(group, {})[key or file] = int(value)
+        return cls(float(uptime[0]), groups)
+
+    def counters_of(self, container_id: str) -> Mapping[str, int]:
+        """Return a container's counters. Empty if it has no cgroup, such as between a crash and the restart."""
+        return next((counters for name, counters in self.groups.items() if container_id and container_id in name), {})
+
+    def cpu_seconds(self, container_id: str) -> float:
+        """Return the total CPU time that a container has used, in seconds."""
+        counters = self.counters_of(container_id)
+        return counters.get("cpuacct.usage", counters.get("usage_usec", 0) * 1000) / 1e9
+
+    def working_set(self, container_id: str) -> int:
+        """Return a container's memory use in bytes without idle cache, as metrics-server reports it."""
+        counters = self.counters_of(container_id)
+        return counters.get("memory.current", counters.get("memory.usage_in_bytes", 0)) - counters.get("inactive_file", 0)
+
+    def hits_since(self, first: CgroupSample, container_id: str, resource: str) -> int:
+        """Return how often a container reached its limit since the ``first`` sample.
+
+        This counts throttled periods for ``cpu``, and allocations that reached the limit for ``memory``.
+        """
+        pairs = (
+            (first.counters_of(container_id), self.counters_of(container_id)),
+            (first.groups.get(_POD_CGROUP, {}), self.groups.get(_POD_CGROUP, {})),
+        )
+        return sum(
+            max(0, after.get(key, 0) - before.get(key, 0)) for before, after in pairs for key in _LIMIT_HIT_COUNTERS[resource]
+        )

@@ -1,0 +1,205 @@
+"""Maps pods to members, and derives a member's state from its pod's status.
+
+A member is a slot of a workload. A StatefulSet names its pods after their slots. In a Deployment, a pod keeps the slot that it
+was first seen in, and a new pod takes a slot that has become free.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import hashlib
+import json
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Final
+
+from meshkit_chaos.environments.kinds.kubernetes.client.api import KubeApi
+from meshkit_chaos.environments.kinds.kubernetes.client.resources import PODS, WORKLOADS, KubeObject, dig, name_of
+from meshkit_chaos.errors import EnvironmentProblem
+from meshkit_chaos.faults import MemberState
+from meshkit_chaos.scenario.kinds.kubernetes.settings import KubernetesSettings
+
+DOWN: Final = MemberState(up=False, paused=False)
+_SLOTS_FILE: Final = "slots.json"
+_OPERATORS: Final = {
+    "In": "{key} in ({values})",
+    "NotIn": "{key} notin ({values})",
+    "Exists": "{key}",
+    "DoesNotExist": "!{key}",
+}
+
+
+@dataclass(frozen=True, slots=True)
+class MemberPod:
+    """A pod object from the API server, and the name of the container that is the member."""
+
+    raw: KubeObject
+    container: str
+
+    @property
+    def name(self) -> str:
+        return name_of(self.raw)
+
+    @property
+    def uid(self) -> str:
+        return str(self.raw["metadata"]["uid"])
+
+    @property
+    def address(self) -> str:
+        """The pod's IP address, or "" if it has none yet."""
+        return str(dig(self.raw, "status.podIP", ""))
+
+    @property
+    def spec(self) -> KubeObject:
+        """The spec of the member's container."""
+        return self._container_entry("spec.containers")
+
+    @property
+    def status(self) -> KubeObject:
+        """The status of the member's container."""
+        return self._container_entry("status.containerStatuses")
+
+    def _container_entry(self, path: str) -> KubeObject:
+        """Return the entry for the member's container from the list at this dotted path in the pod."""
+        return next((one for one in dig(self.raw, path, ()) if one["name"] == self.container), {})
+
+    @property
+    def container_id(self) -> str:
+        return str(self.status.get("containerID", "")).rpartition("//")[2]
+
+    @property
+    def identity(self) -> str:
+        """The pod's uid and the container's id, a value that changes when the pod is replaced or its process restarts."""
+        return f"pod {self.uid} container {self.container_id[:12]}"
+
+    @property
+    def running(self) -> bool:
+        """Whether the member's container is running, not counting the pause image that Chaos Mesh uses to keep it down."""
+        is_pause_image = str(self.status.get("image", "")).rpartition("/")[2].partition("@")[0].partition(":")[0] == "pause"
+        return "running" in self.status.get("state", {}) and not is_pause_image
+
+    @property
+    def ready(self) -> bool:
+        return self.running and bool(self.status.get("ready")) and not dig(self.raw, "metadata.deletionTimestamp")
+
+    @property
+    def not_ready_reason(self) -> str:
+        """The reason why the pod is not ready, as ``kubectl describe`` would show it."""
+        unmet = [one for one in dig(self.raw, "status.conditions", ()) if one["status"] != "True"]
+        cause = dig(self.status, "state.waiting") or dig(self.status, "state.terminated") or (unmet[0] if unmet else {})
+        text = ": ".join(filter(None, (cause.get("reason"), cause.get("message"))))
+        return f"pod {self.name}: {text or dig(self.raw, 'status.phase', 'Pending')}"
+
+    @property
+    def state(self) -> MemberState:
+        """The member's state according to the pod: whether it is up, its identity, and its image and configuration digests."""
+        if not self.running:
+            return DOWN
+        started_with = json.dumps([self.spec.get(key) for key in ("command", "args", "env", "envFrom")], sort_keys=True)
+        return MemberState(
+            up=True,
+            paused=False,
+            identity=self.identity,
+            binary_digest=str(self.status.get("imageID", "")).rpartition(":")[2],
+            configuration_digest=hashlib.sha256(started_with.encode()).hexdigest(),
+        )
+
+
+class WorkloadPods:
+    """The pods of one workload, by member. A Deployment's slots are saved in ``folder`` for the watchdog."""
+
+    def __init__(self, api: KubeApi, mesh: KubernetesSettings, *, members: Sequence[str], folder: Path | None) -> None:
+        self.last: dict[str, MemberPod] = {}
+        self.members = tuple(members)
+        self.path = WORKLOADS[mesh.workload_kind].path(mesh.namespace, mesh.workload)
+        self._api, self._mesh = api, mesh
+        self._file = folder / _SLOTS_FILE if folder is not None else None
+        self._selector = ""
+        self._container = mesh.container
+        self._slots: dict[str, str] = {}
+        with contextlib.suppress(OSError, ValueError):
+            self._slots = json.loads(self._file.read_bytes()) if self._file is not None else {}
+
+    async def fetch_workload(self) -> KubeObject | None:
+        """Fetch the StatefulSet or Deployment, and note its selector and container. Return None if it does not exist."""
+        found = await self._api.find(self.path)
+        if found is not None:
+            template = found["spec"]["template"]
+            default = dig(template, "metadata.annotations", {}).get("kubectl.kubernetes.io/default-container")
+            self._container = self._container or default or template["spec"]["containers"][0]["name"]
+            self._selector = format_label_selector(found["spec"]["selector"])
+        return found
+
+    @property
+    def missing(self) -> str:
+        """The error message for a workload that does not exist."""
+        mesh, server = self._mesh, self._api.connection.context.cluster.server
+        return f"there is no {mesh.workload_kind} {mesh.workload} in namespace {mesh.namespace} of {server}"
+
+    async def read_load(self) -> dict[str, MemberPod]:
+        """Fetch the current pod of each member that has one."""
+        if not self._selector and await self.fetch_workload() is None:
+            if self._mesh.deploy is None:
+                raise EnvironmentProblem(self.missing)
+            return {}
+        return self._assign_to_members(await self._api.items(PODS.path(self._mesh.namespace), self._selector))
+
+    async def require_pod(self, member: str) -> MemberPod:
+        """Fetch a member's current pod. Raises EnvironmentProblem if it has none."""
+        if (pod := (await self.read_load()).get(member)) is None:
+            raise EnvironmentProblem(f"{member} has no pod in namespace {self._mesh.namespace}")
+        return pod
+
+    async def until(self, member: str, predicate: Callable[[MemberPod | None], bool]) -> None:
+        """Watch a member's pod until the predicate is true. The predicate gets None if the member has no pod."""
+        if not self._selector and await self.fetch_workload() is None:
+            raise EnvironmentProblem(self.missing)
+        selector = {"labelSelector": self._selector}
+        await self._api.until(
+            PODS.path(self._mesh.namespace), selector, lambda pods: predicate(self._assign_to_members(pods).get(member))
+        )
+
+    def _assign_to_members(self, listed: list[KubeObject]) -> dict[str, MemberPod]:
+        """Map the listed pods to members, and store the result in ``last``."""
+        pods = {name_of(one): MemberPod(one, self._container) for one in listed if self._owns(one)}
+        if self._mesh.workload_kind == "statefulset":
+            slots = {member: member for member in self.members}
+        else:
+            slots = self._keep(assign_slots(self.members, self._slots, pods))
+        self.last = {member: pods[name] for member, name in slots.items() if name in pods}
+        return self.last
+
+    def _owns(self, pod: KubeObject) -> bool:
+        """Return whether the workload owns a pod. Labels are not enough, because a backup job or a canary may share them."""
+        owner = ("StatefulSet", self._mesh.workload)
+        if self._mesh.workload_kind == "deployment":
+            owner = ("ReplicaSet", f"{self._mesh.workload}-{dig(pod, 'metadata.labels.pod-template-hash')}")
+        return any((one["kind"], one["name"]) == owner for one in dig(pod, "metadata.ownerReferences", ()))
+
+    def _keep(self, slots: dict[str, str]) -> dict[str, str]:
+        """Remember the name of each member's pod, and write it to the slots file if it changed."""
+        if slots != self._slots and self._file is not None:
+            with contextlib.suppress(OSError):  # faults are labelled by member, so a revert works without it
+                self._file.write_text(json.dumps(slots), encoding="utf-8")
+        self._slots = slots
+        return slots
+
+
+def assign_slots(members: Sequence[str], before: Mapping[str, str], pods: Mapping[str, MemberPod]) -> dict[str, str]:
+    """Return the pod name for each member of a Deployment. Free slots go to the oldest unassigned pods."""
+    alive = {name: pod.raw for name, pod in pods.items() if dig(pod.raw, "status.phase") not in {"Failed", "Succeeded"}}
+    kept = {member: name for member, name in before.items() if name in alive and member in members}
+    new = [name for name, pod in alive.items() if name not in kept.values() and not dig(pod, "metadata.deletionTimestamp")]
+    new.sort(key=lambda name: (dig(alive[name], "metadata.creationTimestamp", ""), name))
+    return kept | dict(zip((member for member in members if member not in kept), new, strict=False))
+
+
+def format_label_selector(selector: KubeObject) -> str:
+    """Convert a workload's ``selector`` object to the string form of a label selector."""
+    terms = [f"{key}={value}" for key, value in selector.get("matchLabels", {}).items()]
+    for expression in selector.get("matchExpressions", ()):
+        terms.append(
+            _OPERATORS[expression["operator"]].format(key=expression["key"], values=",".join(expression.get("values", ())))
+        )
+    return ",".join(terms)

@@ -1,0 +1,151 @@
+"""Connections to member pods: through the API server's proxy, by port-forward, or directly to the pod's address.
+
+``${member.host}`` is only a name, so that it stays the same when a pod is replaced. This module resolves it to the member's
+current pod. Any other host is contacted as usual.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import Mapping
+from functools import cached_property
+from pathlib import Path
+from typing import Final
+
+import httpx2
+
+from meshkit_chaos.environments.kinds.kubernetes.client.connection import ApiConnection
+from meshkit_chaos.environments.kinds.kubernetes.client.pod_proxy import PodProxy
+from meshkit_chaos.environments.kinds.kubernetes.client.port_forward import PortForwarder
+from meshkit_chaos.environments.kinds.kubernetes.member_pods import MemberPod, WorkloadPods
+from meshkit_chaos.environments.network_location import HostLocation
+from meshkit_chaos.errors import EnvironmentProblem
+from meshkit_chaos.network.http_clients import member_client
+from meshkit_chaos.network.isolated_network import Streams
+from meshkit_chaos.network.request_stopwatch import pause_stopwatch, register_relay, report_tool_failure
+from meshkit_chaos.scenario.kinds.kubernetes.settings import ConnectionMethod, KubernetesSettings
+from meshkit_chaos.scenario.metric_sources import TlsFiles
+from meshkit_chaos.slo import Duration
+
+API_SERVER: Final = "the API server"
+_REFUSAL_WITHIN_S: Final = 1.0
+
+
+class PodConnector(HostLocation):
+    """Opens connections to member pods. ``hosts`` maps each host name to its member."""
+
+    def __init__(
+        self, connection: ApiConnection, mesh: KubernetesSettings, *, pods: WorkloadPods, hosts: Mapping[str, str]
+    ) -> None:
+        self._connection, self._namespace, self._pods = connection, mesh.namespace, pods
+        self._hosts = {host.lower(): member for host, member in hosts.items()}
+        self._proxy, self._forwarder = PodProxy(connection), PortForwarder(connection)
+        self._mesh = mesh
+
+    @cached_property
+    def _method(self) -> ConnectionMethod:
+        """How pods are reached: by proxy, by port-forward or directly."""
+        return self._mesh.with_reach_resolved(inside=self._connection.context.in_cluster).reach
+
+    @property
+    def direct(self) -> bool:
+        """Whether pods are reached at their own addresses, without the API server."""
+        return self._method == "direct"
+
+    async def connect(self, host: str, port: int) -> Streams:
+        if host.lower() not in self._hosts:
+            return await super().connect(host, port)
+        pod = await self._pod_for_host(host)
+        if self.direct:
+            return await super().connect(pod.address, port)
+        self.register_tunnel_probe(host, port)
+        return await self._forwarder.connect(self._namespace, pod.name, port)
+
+    def register_tunnel_probe(self, host: str, port: int) -> None:
+        """Register a way to test the port-forward to a host, so that a stalled tunnel is not blamed on the member.
+
+        An open tunnel goes silent when its kubelet stalls. Opening another tunnel shows whether that has happened.
+        """
+        if self.uses_tunnel(host) and (pod := self._pods.last.get(self._hosts[host.lower()])) is not None:
+            register_relay(f"the port-forward to {pod.name}", lambda: self._forwarder.ping(self._namespace, pod.name, port))
+
+    async def _pod_for_host(self, host: str) -> MemberPod:
+        """Return the pod of the member with this host name. Raises ConnectionError if there is no pod with an address."""
+        member = self._hosts[host.lower()]
+        pod = self._pods.last.get(member)
+        if pod is None or not pod.address:
+            try:
+                with pause_stopwatch(API_SERVER):
+                    pod = (await self._pods.read_load()).get(member)
+            except EnvironmentProblem as error:
+                report_tool_failure(error.message)
+                raise ConnectionError(error.message) from None
+        if pod is None:
+            raise ConnectionError(f"{member} has no pod in namespace {self._namespace}")
+        if not pod.address:
+            raise ConnectionError(f"pod {pod.name} has no address yet")
+        return pod
+
+    def uses_tunnel(self, host: str) -> bool:
+        """Return whether TCP connections to this host go through a port-forward."""
+        return not self.direct and host.lower() in self._hosts
+
+    def can_proxy(self, request: httpx2.Request) -> bool:
+        """Return whether a request can go through the API server's proxy.
+
+        The proxy neither presents nor verifies certificates, and does not forward ``Authorization`` or ``Host``.
+        """
+        url, headers = request.url, request.headers
+        plain = url.scheme == "http" and "authorization" not in headers and headers.get("host") == url.netloc.decode()
+        return self._method == "proxy" and url.host in self._hosts and plain and request.method in {"GET", "HEAD", "POST"}
+
+    async def send_by_proxy(self, request: httpx2.Request) -> httpx2.Response:
+        register_relay(API_SERVER, self._pods.fetch_workload)
+        try:
+            return await self._proxy.send(self._namespace, (await self._pod_for_host(request.url.host)).name, request)
+        except (OSError, EnvironmentProblem) as error:
+            raise httpx2.ConnectError(str(error), request=request) from None
+
+    async def close(self) -> None:
+        await self._proxy.close()
+        await self._forwarder.close()
+
+
+class ConnectOnlyConnector(HostLocation):
+    """A connector for TCP checks that only test whether a port is open.
+
+    A port-forward opens even if nothing listens, so this connector waits briefly for the connection to be refused.
+    """
+
+    def __init__(self, reach: PodConnector, timeout: Duration) -> None:
+        self._reach, self._wait_s = reach, min(timeout.seconds / 3, _REFUSAL_WITHIN_S)
+
+    async def connect(self, host: str, port: int) -> Streams:
+        reader, writer = await self._reach.connect(host, port)
+        if self._reach.uses_tunnel(host):
+            with contextlib.closing(writer), contextlib.suppress(TimeoutError):
+                await asyncio.wait_for(reader.read(1), self._wait_s)
+        return reader, writer
+
+
+class _PodTransport(httpx2.AsyncBaseTransport):
+    """An HTTP transport that sends each request through the API server's proxy if possible, or else over TCP."""
+
+    def __init__(self, reach: PodConnector, tcp_client: httpx2.AsyncClient) -> None:
+        self._reach, self._tcp_client = reach, tcp_client
+
+    async def handle_async_request(self, request: httpx2.Request) -> httpx2.Response:
+        if self._reach.can_proxy(request):
+            return await self._reach.send_by_proxy(request)
+        self._reach.register_tunnel_probe(request.url.host, request.url.port or (443 if request.url.scheme == "https" else 80))
+        return await self._tcp_client.send(request, stream=True)
+
+    async def aclose(self) -> None:
+        await self._tcp_client.aclose()
+
+
+def build_pod_client(reach: PodConnector, tls: TlsFiles | None, folder: Path) -> httpx2.AsyncClient:
+    """Return an HTTP client that routes members' host names to their pods."""
+    transport = _PodTransport(reach, member_client(tls, folder, connect=reach.connect))
+    return httpx2.AsyncClient(transport=transport, trust_env=False, timeout=30)

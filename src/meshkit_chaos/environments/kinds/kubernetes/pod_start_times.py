@@ -1,0 +1,57 @@
+"""Estimates when a member's pod restarted, which is when its first container or init container started."""
+
+from __future__ import annotations
+
+from datetime import datetime
+from typing import Final
+
+from meshkit_chaos.clock import Clock
+from meshkit_chaos.environments.kinds.kubernetes.client.resources import dig
+from meshkit_chaos.environments.kinds.kubernetes.member_pods import MemberPod
+
+_SECOND: Final = 10**9
+_MAX_REPORT_DELAY_NS: Final = 3 * _SECOND
+"""A kubelet reports a start within about two seconds."""
+
+
+class PodStartTimes:
+    """Tracks when members restarted. Each start lies between ``earliest`` and ``latest``, in monotonic nanoseconds."""
+
+    def __init__(self, clock: Clock) -> None:
+        self.earliest: dict[str, int] = {}
+        self.latest: dict[str, int] = {}
+        self._clock = clock
+        self._ended: dict[str, str] = {}
+        self._ending_since: dict[str, int] = {}
+
+    def record_stopping(self, member: str, pod: MemberPod | None) -> None:
+        """Record that a member is about to be killed or stopped."""
+        self._ended[member] = pod.uid if pod is not None else ""
+        self._ending_since[member] = self._clock.monotonic_ns()
+
+    def expect_start(self, member: str) -> None:
+        """Clear a member's previous start time, because the member is about to be started."""
+        self.earliest.pop(member, None)
+        self.latest.pop(member, None)
+
+    def check_started(self, member: str, pod: MemberPod | None) -> bool:
+        """Return whether the pod shows that the member has started, and record the start time if so.
+
+        In a pod that was not replaced, only the member's own container counts.
+        """
+        if pod is None:
+            return False
+        containers = [pod.status] if pod.running else []
+        if self._ended.get(member, pod.uid) != pod.uid:
+            containers = [*dig(pod.raw, "status.initContainerStatuses", ()), *dig(pod.raw, "status.containerStatuses", ())]
+        states = [one.get("state", {}) for one in containers]
+        started = [state[name] for state in states for name in ("running", "terminated") if name in state]
+        if not started:
+            return False
+        now = self.latest[member] = self._clock.monotonic_ns()
+        stamps = [datetime.fromisoformat(one["startedAt"]).timestamp() for one in started if one.get("startedAt")]
+        if stamps and member in self._ending_since:
+            by_node = round(min(stamps)) * _SECOND - self._clock.wall_ns() + now
+            # `startedAt` is rounded down to seconds. If it lies in the future, the node's clock is ahead.
+            self.earliest[member] = max(by_node if by_node <= now else now - _MAX_REPORT_DELAY_NS, self._ending_since[member])
+        return True

@@ -1,0 +1,99 @@
+"""Verify that a running process really uses the member's clock, by inspecting that process.
+
+The launched program proves little: a wrapper may start a static binary, clear the environment or change the user.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+from functools import cache
+from pathlib import Path
+from typing import Final
+
+from meshkit_chaos.environments.kinds.process.clocks import libfaketime
+from meshkit_chaos.environments.kinds.process.clocks.offset_file import ClockShift
+from meshkit_chaos.environments.kinds.process.procfs import read_memory_mappings, read_proc_text, status_numbers
+from meshkit_chaos.environments.kinds.process.users import Account, can_reach_path
+from meshkit_chaos.environments.processes import MarkedProcess
+
+_OFFSET: Final = re.compile(rb"([+-]\d+)e-9\0")
+"""An offset as ``ClockFile`` writes it. libfaketime keeps the text that it read last in a static buffer."""
+_TOLERANCE_NS: Final = 50 * 10**6
+_LOADING_S: Final = 0.5
+"""A process that is younger may not have loaded its libraries yet."""
+
+
+def has_machine_clock(process: MarkedProcess, file: Path) -> bool:
+    """Return whether a process cannot get its time from the clock ``file``. False if it is just starting or exiting."""
+    uptime = float(Path("/proc/uptime").read_text(encoding="ascii").split()[0])
+    if uptime - process.started / os.sysconf("SC_CLK_TCK") < _LOADING_S:
+        return False
+    outside = not _has_loaded_faketime(process.pid) or _is_misconfigured(process.pid, file) or not _can_read(process.pid, file)
+    return (outside or _bypasses_libc(process.pid)) and bool(read_proc_text(process.pid, "cmdline"))
+
+
+def has_read_offset(process: MarkedProcess, shift: ClockShift, now: int) -> bool:
+    """Return whether a process's memory holds an offset that the clock has had since it was shifted.
+
+    If ptrace restrictions hide the memory, a process that has loaded the library is assumed to have read the offset.
+    """
+    regions = read_memory_mappings(process.pid)
+    data = [region for region in regions if region.writable and region.path.endswith(libfaketime.LIBRARY_NAME)]
+    data += [
+        region for region in regions if region.writable and not region.path and any(region.start == own.end for own in data)
+    ]
+    try:
+        descriptor = os.open(f"/proc/{process.pid}/mem", os.O_RDONLY | os.O_CLOEXEC)
+        try:
+            memory = b"\0".join(os.pread(descriptor, min(region.end - region.start, 2**16), region.start) for region in data)
+        finally:
+            os.close(descriptor)
+    except OSError as error:
+        return isinstance(error, PermissionError) and bool(data)
+    low, high = sorted((shift.ahead, shift.at(now)))
+    return any(low - _TOLERANCE_NS <= int(offset) <= high + _TOLERANCE_NS for offset in _OFFSET.findall(memory))
+
+
+def _has_loaded_faketime(pid: int) -> bool:
+    return libfaketime.LIBRARY_NAME in read_proc_text(pid, "maps")
+
+
+def _is_misconfigured(pid: int, file: Path) -> bool:
+    """Return whether a process's ``libfaketime`` variables point away from the clock ``file`` or override it.
+
+    Programs that set their title overwrite all variables in ``/proc``, so only an intact environment counts.
+    """
+    variables = dict(entry.partition("=")[::2] for entry in read_proc_text(pid, "environ").split("\0"))
+    if libfaketime.LIBRARY_NAME not in variables.get("LD_PRELOAD", ""):
+        return False
+    return variables.get("FAKETIME_TIMESTAMP_FILE") != str(file) or "FAKETIME" in variables
+
+
+def _can_read(pid: int, file: Path) -> bool:
+    """Return whether a process can read a file, given its current user and root directory."""
+    users, groups = status_numbers(pid, "Uid"), status_numbers(pid, "Gid")
+    if not users or not groups or not os.path.exists(f"/proc/{pid}/root{file}"):  # noqa: PTH110  # False if forbidden, too
+        return False
+    account = Account(name="", uid=users[-1], gid=groups[-1], groups=(groups[-1], *status_numbers(pid, "Groups")), home="")
+    return account.uid == 0 or can_reach_path(account, str(file))
+
+
+def _bypasses_libc(pid: int) -> bool:
+    """Return whether a process reads the time without the C library.
+
+    A Go program with cgo loads ``libfaketime``, but still calls the kernel for the time.
+    """
+    program = Path(f"/proc/{pid}/exe")
+    try:
+        return _is_faketime_incompatible(program.readlink(), program.stat().st_ino)
+    except OSError:
+        return False
+
+
+@cache
+def _is_faketime_incompatible(program: Path, _inode: int) -> bool:
+    """Return whether ``libfaketime`` cannot affect a program. ``_inode`` only serves as part of the cache key."""
+    from meshkit_chaos.environments.kinds.process.clocks.faketime_support import faketime_incompatibility  # noqa: PLC0415  # too heavy for the watchdog's start
+
+    return bool(faketime_incompatibility(program, preloads=True))

@@ -1,0 +1,125 @@
+"""Start a member's process with its marker, and describe the state of a member from its processes."""
+
+from __future__ import annotations
+
+import os
+import subprocess
+from collections.abc import Mapping
+from pathlib import Path
+
+from meshkit_chaos.environments import processes
+from meshkit_chaos.environments.kinds.process.data_folder import make_member_folder, open_log
+from meshkit_chaos.environments.kinds.process.launch_records import LaunchRecords
+from meshkit_chaos.environments.kinds.process.users import access_hint, account_to_switch_to
+from meshkit_chaos.environments.kinds.process.verified_binaries import open_program
+from meshkit_chaos.environments.output_tail import output_tail
+from meshkit_chaos.environments.processes import MarkedProcess
+from meshkit_chaos.environments.secrets import Redactor, Secrets
+from meshkit_chaos.environments.state import MemberSpec
+from meshkit_chaos.errors import CannotRun, EnvironmentProblem
+from meshkit_chaos.faults import Membership, MemberState, PacketCounts
+from meshkit_chaos.journal.binary_facts import BinaryFacts
+from meshkit_chaos.journal.events import MemberUp
+from meshkit_chaos.network.isolated_network import LaunchPrefix
+
+
+def marker_variables(marker: str, member: str) -> dict[str, str]:
+    """Return the environment variables that tag a process with its environment and member, so it can be found later."""
+    return {processes.MARKER_VARIABLE: marker, processes.MEMBER_VARIABLE: member}
+
+
+def spawn(
+    spec: MemberSpec, *, marker: str, secrets: Secrets, binaries: Mapping[str, BinaryFacts], prefix: LaunchPrefix
+) -> subprocess.Popen[bytes]:
+    """Start a member in its own directory and session, with its output going to its log.
+
+    ``prefix`` is the launcher that enters the member's network, if any. Raises EnvironmentProblem if the member cannot be
+    started, and CannotRun if its directory cannot be created.
+    """
+    folder, account = Path(spec.folder), account_to_switch_to(spec.user)
+    owner = account.owner if account is not None else None
+    files = {name: secrets.reveal(text) for name, text in spec.files.items()}
+    try:
+        make_member_folder(folder, files, disk=spec.disk, owner=owner)
+    except OSError as error:
+        hint = "free some disk space, or choose a directory that you can write to: TMPDIR=/path"
+        raise CannotRun(
+            f"the directory of member {spec.name}, {folder}, cannot be created: {error.strerror}", hint=hint
+        ) from error
+    try:
+        with open_log(Path(spec.log), owner=owner) as log, open_program(spec, binaries) as program:
+            argv = [secrets.reveal(text) for text in spec.argv]
+            if account is not None:
+                for descriptor in program.descriptors:  # our copy, in a private directory
+                    os.fchmod(descriptor, 0o555)
+            launcher = prefix.argv_for_user(account.ids) if account is not None else prefix.words
+            switched = account if not prefix.words else None
+            return subprocess.Popen(
+                [*launcher, program.path or argv[0], *argv] if prefix.words else argv,
+                env={**{name: secrets.reveal(text) for name, text in spec.env.items()}, **marker_variables(marker, spec.name)},
+                cwd=folder,
+                stdin=subprocess.DEVNULL,
+                stdout=log,
+                stderr=log,
+                start_new_session=True,
+                executable=None if prefix.words else program.path,
+                pass_fds=(*program.descriptors, *prefix.descriptors),
+                user=switched.uid if switched is not None else None,
+                group=switched.gid if switched is not None else None,
+                extra_groups=switched.groups if switched is not None else None,
+            )
+    except OSError as error:
+        hint = access_hint(account, Path(spec.argv[0])) if account is not None else ""
+        raise EnvironmentProblem(
+            f"member {spec.name} cannot be started ({spec.argv[0]}): {error.strerror}", hint=hint
+        ) from error
+
+
+def build_member_state(
+    running: tuple[MarkedProcess, ...] | None,
+    launches: LaunchRecords,
+    layers: Mapping[str, PacketCounts],
+    membership: Membership = "",
+) -> MemberState:
+    """Build a member's observed state from its running processes.
+
+    ``layers`` are the network faults active on its outgoing links, which a dead member has too.
+    """
+    names, counts = tuple(sorted(layers)), dict(layers)
+    if not running:
+        return MemberState(up=False, paused=False, layers=names, counts=counts, membership=membership)
+    main = running[0]
+    return MemberState(
+        up=True,
+        paused=main.stopped,
+        identity=main.identity,
+        binary_digest=processes.binary_digest(main.pid),
+        configuration_digest=launches.configuration_digest(main),
+        layers=names,
+        counts=counts,
+        membership=membership,
+    )
+
+
+def build_member_up(
+    spec: MemberSpec, running: tuple[MarkedProcess, ...] | None, launches: LaunchRecords, binaries: Mapping[str, BinaryFacts]
+) -> MemberUp:
+    """Build the journal event that describes a member after deployment."""
+    return MemberUp(
+        name=spec.name,
+        pid=running[0].pid if running else 0,
+        binary=Path(spec.argv[0]).name,
+        binary_digest=processes.binary_digest(running[0].pid) if running else "",
+        configuration_digest=launches.configuration_digest(running[0]) if running else "",
+        metrics=spec.metrics,
+        executable=binaries.get(spec.binary),
+        dependency=spec.dependency,
+    )
+
+
+def log_tail(spec: MemberSpec, redactor: Redactor) -> str:
+    """Return the end of a member's log for an error message, with secrets redacted."""
+    try:
+        return output_tail(redactor.data(Path(spec.log).read_bytes()))
+    except OSError:
+        return ""

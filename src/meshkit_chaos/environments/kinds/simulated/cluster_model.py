@@ -1,0 +1,253 @@
+"""The model of a simulated cluster: which members are up, which one leads, and how each lever changes that.
+
+Members elect a leader like a Raft group, or by a lease. The model changes only when it is given the current time.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from typing import Final
+
+from meshkit_chaos.environments.kinds.simulated.certificates import can_communicate
+from meshkit_chaos.environments.kinds.simulated.clocks import SimulatedClock
+from meshkit_chaos.environments.kinds.simulated.conditions import Effect, can_write, felt
+from meshkit_chaos.environments.kinds.simulated.lease import SimulatedLease
+from meshkit_chaos.environments.kinds.simulated.links import SimulatedLinks
+from meshkit_chaos.faults import (
+    Condition,
+    Impose,
+    Join,
+    Kill,
+    Leave,
+    LeverCall,
+    Lift,
+    Pause,
+    Resume,
+    Shape,
+    Start,
+    Stop,
+    Unshape,
+)
+from meshkit_chaos.scenario.environment import NamedLeverDescription
+
+_STALE_LEADER_NS: Final = 150 * 10**6  # how long a resumed leader still believes that it leads
+
+
+@dataclass(slots=True)
+class SimulatedMember:
+    """The state of one simulated member.
+
+    ``stalled`` means that it does not respond although it is neither down nor paused. ``stepped_down`` means that other members
+    are preferred as leader.
+    """
+
+    name: str
+    number: int
+    up: bool = False
+    paused: bool = False
+    listed: bool = True
+    starts: int = 0
+    ready_at: int = 0
+    led_when_frozen: bool = False
+    believes_until: int = 0
+    thawed: asyncio.Event = field(default_factory=asyncio.Event)
+    conditions: dict[str, Condition] = field(default_factory=dict)
+    clock: SimulatedClock = field(default_factory=SimulatedClock)
+    stalled: bool = False
+    stepped_down: bool = False
+
+    @property
+    def available(self) -> bool:
+        """Whether the member can take part in the cluster: it is up, not paused or stalled, and can write."""
+        return self.up and not self.paused and not self.stalled and can_write(self.conditions.values())
+
+
+@dataclass(slots=True)
+class Mesh:
+    """The state machine of a simulated cluster. Times are monotonic ns, and it advances only when given the time.
+
+    With ``sticky``, a lost leader that recovers must be elected like any other member, and the election time counts from when a
+    majority is available. ``services`` are the cluster's dependencies, which take no part in elections.
+    """
+
+    members: dict[str, SimulatedMember]
+    election_ns: int
+    rejoin_ns: int
+    leader: str | None = None
+    changes: int = 0
+    lost_at: int | None = None
+    sticky: bool = False
+    links: SimulatedLinks = field(default_factory=SimulatedLinks)
+    lease: SimulatedLease | None = None
+    services: dict[str, SimulatedMember] = field(default_factory=dict)
+    levers: Mapping[str, NamedLeverDescription] = field(default_factory=dict)
+    _now: int = field(default=0)
+
+    def advance(self, now: int) -> None:
+        """Advance the model to ``now``, applying the elections and lease renewals that are due."""
+        self._now = now
+        available = [member for member in self.members.values() if member.available and member.ready_at <= now]
+        if self._keeps_leadership(available) and not (self.sticky and self.lost_at is not None):
+            if self.lease is not None and self.leader is not None:
+                leader = self.members[self.leader]
+                self.lease.update(
+                    leader.clock.at(now), late=self.lost_at is not None, can_renew=self.may_lead(leader, available)
+                )
+                _let_early_ones_lead(self, available, now)
+            self.lost_at = None
+            return
+        candidates = sorted(available, key=lambda member: member.stepped_down)
+        electable = next((member for member in candidates if self.may_lead(member, available)), None)
+        if self.lost_at is None:
+            self.lost_at = now
+        if self.lease is not None and self.lease.terms.store and not self._holds_store_lease(self.leader):
+            self.leader = None  # a leader that cannot renew steps down at expiry
+        if electable is None:
+            if self.leader is not None and (self.sticky or now >= self._replacement_time(self.lost_at, now)):
+                self.leader = None
+            if self.leader is None:
+                self.lost_at = now  # an election can only begin with a majority
+            return
+        if now >= self._replacement_time(self.lost_at, electable.clock.at(now)):
+            self.leader, self.changes, self.lost_at = electable.name, self.changes + 1, None
+            if self.lease is not None:
+                self.lease.take(electable.clock.at(now))
+
+    def _replacement_time(self, lost_at: int, clock_now: int) -> int:
+        """Return when a leader that was lost at ``lost_at`` is replaced.
+
+        A lease must first expire according to a clock that currently shows ``clock_now``.
+        """
+        ends = self.lease.expires_at() - clock_now + self._now if self.lease is not None and self.lease.since is not None else 0
+        return max(lost_at, ends) + self.election_ns
+
+    def _keeps_leadership(self, available: list[SimulatedMember]) -> bool:
+        """Return whether the current leader can go on leading. A valid lease counts even while its store is unreachable."""
+        leader = self.members[self.leader] if self.leader is not None else None
+        return (
+            leader is not None
+            and leader.available
+            and (self._holds_store_lease(leader.name) or self.may_lead(leader, available))
+        )
+
+    def _holds_store_lease(self, leader: str | None) -> bool:
+        """Return whether the lease is kept in a store and is still valid by the leader's own clock."""
+        shown = self.members[leader].clock.at(self._now) if leader is not None else self._now
+        return self.lease is not None and bool(self.lease.terms.store) and self.lease.is_valid(shown)
+
+    def may_lead(self, member: SimulatedMember, available: list[SimulatedMember]) -> bool:
+        """Return whether a member could be elected or renew its lease now: it must reach the lease store, or a majority."""
+        if self.lease is None or not (store := self.lease.terms.store):
+            return self._has_majority(member, available)
+        return self.services[store].available and self.links.are_connected(member.name, store, self._now)
+
+    def _has_majority(self, member: SimulatedMember, available: list[SimulatedMember]) -> bool:
+        """Return whether a member can communicate with a majority of the cluster, counting itself if it is available."""
+        reachable = len(available)
+        if self.links.layers:
+            reachable = sum(self.links.are_connected(member.name, other.name, self._now) for other in available)
+        if any(other.conditions for other in available):
+            reachable -= sum(not can_communicate(member.conditions, other.conditions) for other in available)
+        return 2 * reachable > sum(other.listed for other in self.members.values())
+
+    @property
+    def everyone(self) -> dict[str, SimulatedMember]:
+        """All members and dependencies, by name."""
+        return {**self.members, **self.services}
+
+    def change(self, call: LeverCall, now: int) -> None:
+        """Apply a lever call to the model at the time ``now``."""
+        self.advance(now)
+        if isinstance(call, Shape | Unshape):
+            self.links.change(call, now)
+            self.advance(now)
+            return
+        member = self.everyone[call.member]
+        match call:
+            case Kill() | Stop() | Leave():
+                if self.lease is not None and member.available and self.leader == member.name and not isinstance(call, Kill):
+                    self.lease.give_back()
+                member.listed = member.listed and not isinstance(call, Leave)
+                member.up = member.paused = False
+                member.thawed.set()
+            case Start() | Join():
+                member.listed = member.listed or isinstance(call, Join)
+                if not member.up:
+                    if self.lease is not None and self.leader == member.name:
+                        self.leader = None  # a restarted member forgets its lease
+                    member.up, member.starts, member.ready_at = True, member.starts + 1, now + self.rejoin_ns
+                    member.thawed.set()
+            case Pause() if member.available:
+                member.paused, member.led_when_frozen = True, self.leader == member.name
+                member.thawed.clear()
+            case Resume() if member.paused:
+                member.paused = False
+                if member.led_when_frozen and self.leader != member.name:
+                    member.believes_until = now + _STALE_LEADER_NS
+                member.thawed.set()
+            case Impose() | Lift():
+                _change_condition(self, member, call, now)
+            case _:
+                pass  # idempotent: already in that state
+        self.advance(now)
+
+    @property
+    def accepts_writes(self) -> bool:
+        """Whether a write would succeed: the leader is available, and its lease or a majority lets it lead."""
+        return self._keeps_leadership([member for member in self.members.values() if member.available])
+
+    def is_leader(self, name: str) -> bool:
+        member = self.members[name]
+        return self.leader == name or self._now < member.believes_until
+
+
+def _let_early_ones_lead(mesh: Mesh, able: list[SimulatedMember], now: int) -> None:
+    """A member by whose clock the lease has ended takes it. Its holder learns of that when it renews it, by its own clock."""
+    lease, holder = mesh.lease, mesh.members[mesh.leader or ""]
+    if lease is None or lease.since is None or not any(member.clock.shifts for member in able):
+        return
+    early = [member for member in able if member is not holder and member.clock.at(now) >= lease.expires_at()]
+    if early and mesh.may_lead(early[0], able):
+        holder.believes_until = now + lease.since + lease.terms.renewed.ns - holder.clock.at(now)
+        mesh.leader, mesh.changes = early[0].name, mesh.changes + 1
+        lease.take(early[0].clock.at(now))
+
+
+def _change_condition(mesh: Mesh, member: SimulatedMember, call: Impose | Lift, now: int) -> None:
+    """Put a member under a condition, or take it back. The same layer twice is felt once."""
+    _shift_clock(member, call, now)
+    if isinstance(call, Lift):
+        member.conditions.pop(call.layer, None)
+    else:
+        again = member.conditions.get(call.layer) == call.condition
+        member.conditions[call.layer] = call.condition
+        if not again:
+            _apply_effect(mesh, member, felt(call.condition, mesh.levers), now)
+    member.stalled = any(felt(condition, mesh.levers) == "unavailable" for condition in member.conditions.values())
+    if member.stalled:
+        member.thawed.clear()
+    elif not member.paused:
+        member.thawed.set()
+
+
+def _apply_effect(mesh: Mesh, member: SimulatedMember, what: Effect, now: int) -> None:
+    if what == "killed":
+        member.up = False
+    if what == "restarted" and member.up:
+        member.up = False
+        mesh.advance(now)
+        member.up, member.ready_at = True, now + mesh.rejoin_ns
+    if what == "new-leader" and mesh.leader == member.name:
+        for other in mesh.members.values():
+            other.stepped_down = other is member
+        if mesh.lease is not None:
+            mesh.lease.give_back()
+        mesh.leader, mesh.lost_at = None, now
+
+
+def _shift_clock(member: SimulatedMember, call: Impose | Lift, now: int) -> None:
+    """Whoever believes that it leads does so until an instant of its own clock."""
+    by = member.clock.change(call, now)
+    member.believes_until -= by if member.believes_until > now else 0

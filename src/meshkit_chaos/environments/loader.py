@@ -1,0 +1,17 @@
+"""Open an environment of any kind from its state directory, for runs, the watchdog and ``recover``."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from meshkit_chaos.environments.kinds.driver import StandingEnvironment, load_driver
+from meshkit_chaos.environments.state import load_owned_state
+
+
+def open_environment(folder: Path) -> StandingEnvironment | None:
+    """Open the environment whose state is in ``folder``, or return None if none was deployed or attached there.
+
+    Raises EnvironmentProblem if the state belongs to another user or is damaged.
+    """
+    state = load_owned_state(folder)
+    return None if state is None else load_driver(state.description).open(state, folder)

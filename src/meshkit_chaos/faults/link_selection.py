@@ -1,0 +1,108 @@
+"""Selects the links that a network fault affects, and defines the parameters that control the selection.
+
+The result pairs each sender with its receivers. Raises ValueError if there is nothing at the other end of the targets' links.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Final
+
+from meshkit_chaos.faults.definition import Aim
+from meshkit_chaos.faults.parameters import Parameter
+
+Links = Iterable[tuple[str, tuple[str, ...]]]
+"""Pairs of a sender and its receivers."""
+
+WAY: Final = Parameter(
+    name="way",
+    type="choice",
+    choices=("both", "out", "in"),
+    default="both",
+    doc="Whether the fault applies to packets that the target sends (`out`), receives (`in`), or both.",
+)
+OUT_WAY: Final = Parameter(name=WAY.name, type="choice", choices=WAY.choices, default="out", doc=WAY.doc)
+LINKS: Final = Parameter(
+    name="links",
+    type="choice",
+    choices=("members", "clients", "dependencies", "everyone"),
+    default="members",
+    doc="Which of the target's links are affected: those to other members, to clients, to dependencies, or all of them.",
+)
+ALL_LINKS: Final = Parameter(name=LINKS.name, type="choice", choices=LINKS.choices, default="everyone", doc=LINKS.doc)
+PEERS: Final = Parameter(
+    name="peers",
+    type="names",
+    optional=True,
+    doc="Affect only the links to these members, clients, dependencies or roles, such as `node-3` or `node-3, leader`. This "
+    "overrides `links`. These peers are not chosen as targets, unless the target lists them in `names`.",
+)
+
+
+def _select_peers(aim: Aim) -> tuple[str, ...]:
+    """Return the names at the far end of the affected links, from ``peers`` or ``links``.
+
+    Raises ValueError if there are none.
+    """
+    if "peers" in aim.parameters:
+        peers = aim.named("peers")
+        if not set(peers) - set(aim.targets):
+            raise ValueError(f"there is no link to affect, because {aim.text('peers')} is the target itself")
+        return peers
+    match aim.text("links"):
+        case "members":
+            peers = aim.members
+        case "clients":
+            peers = aim.clients
+        case "dependencies":
+            peers = aim.dependencies
+        case _:
+            peers = aim.everyone
+    if not set(peers) - set(aim.targets):
+        raise ValueError(f"there is no link to affect: the target has no links to {aim.text('links')}")
+    return peers
+
+
+def _directed_links(aim: Aim, inside: tuple[str, ...], outside: tuple[str, ...]) -> Links:
+    """Yield each sender with its receivers: from ``inside`` to ``outside``, the reverse, or both, as ``way`` specifies."""
+    if aim.text("way") in {"both", "out"}:
+        yield from ((member, tuple(peer for peer in outside if peer != member)) for member in inside)
+    if aim.text("way") in {"both", "in"}:
+        yield from ((peer, tuple(member for member in inside if member != peer)) for peer in outside)
+
+
+def links_of_targets(aim: Aim) -> Links:
+    """Return the links between each target and its selected peers, including the other targets."""
+    peers = _select_peers(aim)
+    receivers_of: dict[str, set[str]] = {}
+    for sender, receivers in _directed_links(aim, aim.targets, peers):
+        receivers_of.setdefault(sender, set()).update(receivers)
+    return [
+        (sender, tuple(peer for peer in peers if peer in receivers_of[sender]))
+        for sender in aim.everyone
+        if sender in receivers_of
+    ]
+
+
+def links_across_partition(aim: Aim) -> Links:
+    """Return the links between the targets and the other side of a partition, except those of the bridges."""
+    peers = _select_peers(aim)
+    rest = tuple(peer for peer in peers if peer not in aim.targets)
+    named = aim.named("bridge")
+    if conflicting := sorted(set(named) & set(aim.targets)):
+        raise ValueError(f"{', '.join(conflicting)} is a target, so it cannot also be the bridge")
+    chosen = aim.drawn(
+        tuple(member for member in rest if member in aim.members and member not in named), aim.integer("bridges")
+    )
+    bridges = {*named, *chosen}
+    other = tuple(peer for peer in rest if peer not in bridges)
+    if not other:
+        raise ValueError(
+            f"no member is left on the other side of the partition (targets: {len(aim.targets)}, bridges: {len(bridges)})"
+        )
+    across = dict(_directed_links(aim, aim.targets, other))
+    if aim.text("sides") == "each":
+        for member in aim.targets:
+            other_targets = tuple(one for one in aim.targets if one != member)
+            across[member] = (*other_targets, *across.get(member, ()))
+    return [(sender, receivers) for sender, receivers in across.items() if receivers]

@@ -1,0 +1,164 @@
+"""Conditions that a fault can apply to a member: a resource limit, a shifted clock, a certificate or a custom action.
+
+Each condition is a value in plain units, and the action that applies it has the same name. If a member has several limits of
+one kind, the strictest applies.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Final, Literal, cast, get_args
+
+from msgspec import Struct
+
+from meshkit_chaos.faults.figures import Figure
+from meshkit_chaos.slo.quantities import Duration
+
+ConditionName = Literal[
+    "limit-descriptors",
+    "limit-cpu",
+    "limit-memory",
+    "fill-disk",
+    "limit-io",
+    "move-clock",
+    "replace-certificate",
+    "hit-process",
+    "named-lever",
+]
+ProcessAction = Literal["kill", "stop", "pause"]
+
+
+CertificateVariant = Literal["expired", "rotated", "wrong-name", "other-authority"]
+NOT_MEASURED: Final = "its use of the limit could not be measured: "
+"""The prefix of the message for an impact (toll) that is neither proved nor disproved."""
+
+
+class DescriptorLimit(Struct, frozen=True, kw_only=True, tag_field="condition", tag="limit-descriptors"):
+    """A file descriptor limit: each process may open ``more`` files and connections than it has open at the injection."""
+
+    more: int
+
+
+class OtherCertificate(Struct, frozen=True, kw_only=True, tag_field="condition", tag="replace-certificate"):
+    """A replacement for the certificate that a member was deployed with. With several, the newest applies.
+
+    ``ago`` is how long ago an ``expired`` certificate expired. ``believes`` selects which authorities the member trusts with
+    ``other-authority``. ``restart`` applies the change to a server that reads its certificate only at startup, and
+    ``reconnect`` applies it to open connections.
+    """
+
+    what: CertificateVariant
+    ago: Duration = Duration(0)
+    believes: Literal["both", "new"] = "both"
+    restart: bool = False
+    reconnect: bool = False
+
+
+class CpuLimit(Struct, frozen=True, kw_only=True, tag_field="condition", tag="limit-cpu"):
+    """A CPU limit for all of a member's processes together. A ``share`` of 1 is one whole CPU."""
+
+    share: float
+
+
+class MemoryLimit(Struct, frozen=True, kw_only=True, tag_field="condition", tag="limit-memory"):
+    """A memory limit for all of a member's processes together, relative to their usage at the injection.
+
+    They may use ``more`` additional bytes, plus the share ``growth`` of that usage.
+    """
+
+    more: int = 0
+    growth: float = 0.0
+
+
+class IoLimit(Struct, frozen=True, kw_only=True, tag_field="condition", tag="limit-io"):
+    """A limit on the bytes (``size``) and operations per second on a member's own disk.
+
+    It applies separately to reads and writes. 0 means no limit.
+    """
+
+    size: int = 0
+    operations: int = 0
+
+
+class DiskFill(Struct, frozen=True, kw_only=True, tag_field="condition", tag="fill-disk"):
+    """Fills a member's own disk so that ``left`` bytes stay free, until the member frees space itself."""
+
+    left: int
+
+
+class MovedClock(Struct, frozen=True, kw_only=True, tag_field="condition", tag="move-clock"):
+    """A shift of a member's clock: ``ahead`` by some seconds, and gaining ``gains`` seconds per second.
+
+    Negative values make the clock late or slow. Several shifts add up.
+    """
+
+    ahead: float = 0.0
+    gains: float = 0.0
+
+
+class ProcessHit(Struct, frozen=True, kw_only=True, tag_field="condition", tag="hit-process"):
+    """Kills, stops or pauses one process of a member with its children, but never the member's main process.
+
+    ``program`` is the process's name, and ``arguments`` is a pattern to find in its command line. If both are given, both must
+    match.
+    """
+
+    act: ProcessAction
+    program: str = ""
+    arguments: str = ""
+
+
+class NamedLever(Struct, frozen=True, kw_only=True, tag_field="condition", tag="named-lever"):
+    """A custom action from the environment file's ``named_levers``, applied to a member."""
+
+    name: str
+
+
+Condition = (
+    DescriptorLimit | CpuLimit | MemoryLimit | DiskFill | IoLimit | MovedClock | OtherCertificate | ProcessHit | NamedLever
+)
+
+CONDITION_NAMES: Final[tuple[ConditionName, ...]] = get_args(ConditionName)
+
+
+def condition_name(condition: Condition) -> ConditionName:
+    """Return the name of the action that applies a condition."""
+    name: ConditionName = condition.__struct_config__.tag  # type: ignore[assignment]  # a test checks every tag
+    return name
+
+
+def may_be_stricter(other: Condition, limit: Condition) -> bool:
+    """Return whether ``other`` limits the same resource as ``limit`` and may be stricter.
+
+    Of two limits in different units, either may be the stricter.
+    """
+    match other, limit:
+        case (CpuLimit(share=other_share), CpuLimit(share=own_share)):
+            return other_share < own_share
+        case (DescriptorLimit(more=less), DescriptorLimit(more=more)) | (DiskFill(left=less), DiskFill(left=more)):
+            return less < more
+        case (MemoryLimit() as first, MemoryLimit() as second):
+            return first.more < second.more or first.growth < second.growth
+        case (IoLimit() as slower, IoLimit() as faster):
+            return slower.size < faster.size or slower.operations < faster.operations
+        case _:
+            return False
+
+
+class Reading(Struct, frozen=True, kw_only=True):
+    """An observation of an active condition on a member: the action that applied it, and the measured figures."""
+
+    lever: ConditionName
+    figures: dict[str, float] = {}
+    unmeasured: str = ""
+    """The reason why the figures cannot show whether the member reached the limit. Empty if they can."""
+
+    @classmethod
+    def of(cls, lever: ConditionName, figures: Mapping[Figure, float], *, unmeasured: str = "") -> Reading:
+        """Build a reading from typed figures."""
+        return cls(lever=lever, figures={figure.value: value for figure, value in figures.items()}, unmeasured=unmeasured)
+
+    @property
+    def measured(self) -> Mapping[Figure, float]:
+        """``figures`` with typed keys, so that mypy rejects a misspelt name."""
+        return cast("Mapping[Figure, float]", self.figures)

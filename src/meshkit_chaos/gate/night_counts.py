@@ -1,0 +1,33 @@
+"""Counting of the recent nights in which a scenario ran and failed, so that a lucky night hides no failure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Final
+
+from meshkit_chaos.gate.policy import FailureLimit
+from meshkit_chaos.history.data_model import PastScenario
+
+_HOUR: Final = 3600 * 10**9
+_DAY: Final = 24 * _HOUR
+
+
+def first_night_start(limit: FailureLimit, *, now: int) -> int:
+    """Return when the oldest night that counts for a failure limit began, in ns.
+
+    A night lasts from noon to noon UTC, so that midnight does not split it.
+    """
+    return (_night_number(now) - limit.nights + 1) * _DAY + 12 * _HOUR
+
+
+def tally_nights(results: Iterable[PastScenario], limit: FailureLimit, *, now: int) -> tuple[tuple[PastScenario, ...], int]:
+    """Return the newest failure of each recent failed night, newest first, and the number of nights with results."""
+    since = first_night_start(limit, now=now)
+    tried = [one for one in results if since <= one.at]
+    failed = {_night_number(one.at): one for one in sorted(tried, key=lambda one: one.at) if one.verdict == "fail"}
+    return tuple(failed[night] for night in sorted(failed, reverse=True)), len({_night_number(one.at) for one in tried})
+
+
+def _night_number(at: int) -> int:
+    """Return the number of the noon-to-noon UTC night that contains a time in ns."""
+    return (at - 12 * _HOUR) // _DAY

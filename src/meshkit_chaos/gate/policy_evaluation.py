@@ -1,0 +1,452 @@
+"""Evaluation of a policy against the evidence and overrides, which gives an open or closed decision with reasons.
+
+Only a pass opens the gate. Property tests check that replacing a required result by a worse one, or removing a pass, never
+opens a closed gate. From best to worst, the order is: a pass, missing evidence of any kind, a failure.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass, field, replace
+
+from msgspec import structs
+
+from meshkit_chaos.clock import minute
+from meshkit_chaos.gate.decision import (
+    BLOCKED,
+    FAILURE_CODES,
+    OPEN,
+    PASSING_CODES,
+    UNPROVEN,
+    Decision,
+    Item,
+    ItemCode,
+    OverrideUse,
+)
+from meshkit_chaos.gate.evidence import Evidence, SelectedScenarios, tested_branches
+from meshkit_chaos.gate.failure_rate import check_remaining_allowance, effective_failure_limit, find_failed_nights
+from meshkit_chaos.gate.override_renewals import count_renewals_across_renames, needs_second_approver
+from meshkit_chaos.gate.override_validation import (
+    OverrideRejection,
+    accepts_failed_nights,
+    check_override,
+    check_raised_limit,
+    check_results_accepted,
+    covers_all_times,
+    describe_approver_proof,
+)
+from meshkit_chaos.gate.overrides import Override, Overrides, SignatureCheck
+from meshkit_chaos.gate.policy import Nightly, Policy, Requirement
+from meshkit_chaos.gate.release_candidate import Subject
+from meshkit_chaos.gate.required_scenario import RequiredScenario, build_required_scenario
+from meshkit_chaos.gate.scenario_evaluation import evaluate_scenario
+from meshkit_chaos.gate.scenario_selection import selects_by_filter
+from meshkit_chaos.history.cluster_results import cluster_of
+from meshkit_chaos.history.data_model import RunContext
+from meshkit_chaos.history.rerun_commands import format_run_command, subject_options
+from meshkit_chaos.scenario.names import have_common_name
+from meshkit_chaos.slo import Duration
+from meshkit_chaos.text_formatting import format_count, format_list, format_share
+
+
+def decide(
+    policy: Policy,
+    evidence: Evidence,
+    *,
+    subject: Subject,
+    now: int,
+    overrides: Overrides | None = None,
+    checked: Iterable[SignatureCheck] = (),
+) -> Decision:
+    """Decide whether a build may be released. ``checked`` holds the results of verifying override signatures."""
+    file = count_renewals_across_renames(overrides or Overrides(), evidence.names)
+    branches = tuple(dict.fromkeys(filter(None, (subject.branch, *tested_branches(evidence)))))
+    tracker = _OverrideTracker(file, structs.replace(subject, branches=branches), now, {one.override: one for one in checked})
+    items = [
+        item
+        for selection in evidence.asked
+        for item in _evaluate_requirement(selection, evidence, policy, tracker=tracker, now=now)
+    ]
+    items += _check_policy_conditions(policy, evidence, subject, now=now)
+    if not any(item.mode == "blocking" and item.requirement for item in items):
+        items.append(
+            _policy_item(
+                "nothing-blocking",
+                "the policy has no requirement in blocking mode",
+                remedy="set `mode: blocking` on a requirement",
+            )
+        )
+    blocking = [item for item in items if item.blocks]
+    exit_code = OPEN if not blocking else BLOCKED if any(item.code in FAILURE_CODES for item in blocking) else UNPROVEN
+    uses = tracker.report_uses()
+    branch = next(iter(branches), subject.pairs.get("branch", ""))
+    return Decision(
+        open=exit_code == OPEN,
+        exit_code=exit_code,
+        sentence=_summarise_decision(items, blocking),
+        at=now,
+        subject=subject.pairs,
+        digests={**subject.members, **{f"file-{number}": digest for number, digest in enumerate(subject.digests, 1)}},
+        match=policy.match,
+        policy=policy.path,
+        policy_digest=policy.digest,
+        items=tuple(items),
+        overrides=uses,
+        overrides_source=_describe_overrides_source(file),
+        untested=_never_failed_scenarios(items, evidence),
+        notes=(
+            *_limit_source_notes(evidence),
+            *evidence.other_settings,
+            *_skipped_check_notes(evidence),
+            *_false_alarm_notes(policy, items),
+        ),
+        limits=evidence.files.where if evidence.files and evidence.held_to_git else "",
+        branch="" if branch in policy.default_branches else branch,
+        default_branch=branch if branch in policy.default_branches else "",
+        unmerged=subject.unmerged,
+        committed=subject.committed,
+        accepted=tuple(entry for entry in file.entries if entry.id in tracker.used),
+    )
+
+
+def _describe_overrides_source(file: Overrides) -> str:
+    """Describe where the overrides were read, so that readers can see whether it was the protected branch."""
+    if not file.entries:
+        return ""
+    where = f" ({file.branch or file.instead})" if file.branch or file.instead else ""
+    return f"{file.source}{f' at {file.commit}' if file.commit else ''}{where}"
+
+
+@dataclass(slots=True)
+class _OverrideTracker:
+    """A running record of which overrides were used for a decision, and why the others were rejected."""
+
+    file: Overrides
+    subject: Subject
+    now: int
+    checked: Mapping[str, SignatureCheck]
+    used: set[str] = field(default_factory=set)
+    refused: dict[str, OverrideRejection] = field(default_factory=dict)
+
+    def apply(self, case: RequiredScenario, policy: Policy) -> RequiredScenario:
+        """Return the required scenario with the overrides that accept the build's results, and record their use."""
+        waivers: dict[str, Override] = {}
+        standby: dict[str, Override] = {}
+        nightly: dict[str, Override] = {}
+        failed, _ = find_failed_nights(case, policy)
+        for entry in self.file.entries:
+            if entry.scenario != case.scenario or not self._is_relevant(entry, case):
+                continue
+            general = check_override(entry, self.file, self.subject, now=self.now, checked=self.checked)
+            why = general or check_results_accepted(entry, case.every, repeated=case.repeated_run_ids)
+            why = why or check_raised_limit(entry, case.own, case.relaxed) or check_remaining_allowance(entry, case, policy)
+            if (
+                not general
+                and (why is None or why.code != "beyond")
+                and accepts_failed_nights(entry, failed, effective_failure_limit(case))
+            ):
+                nightly.setdefault(entry.objective, entry)
+            if entry.objective in waivers:
+                continue
+            if why is None:
+                waivers[entry.objective] = entry
+                self.used.add(entry.id)
+                continue
+            if why.code == "unused" and covers_all_times(entry, case.own):
+                standby.setdefault(entry.objective, entry)
+            self.refused.setdefault(entry.id, why)
+        each_night = all(any(one.objectives.get(name) == "fail" for name in nightly) for one in failed)
+        named = (self.subject.branch, self.subject.pairs.get("branch", ""), *self.subject.branches)
+        branch = next((name for name in named if name and policy.protects(name)), "")
+        return replace(
+            case,
+            waivers=waivers,
+            standby=standby,
+            nightly_overrides=tuple(nightly.values()) if each_night else (),
+            branch=branch,
+            renewed=self._objectives_needing_second_approver(case.scenario, branch if policy.reviews(branch) else ""),
+            merge_into=self.file.branch,
+        )
+
+    def _objectives_needing_second_approver(self, scenario: str, branch: str) -> frozenset[str]:
+        objectives = {one.objective for one in self.file.seen if one.scenario == scenario}
+        return frozenset(
+            one for one in objectives if needs_second_approver(self.file, scenario, one, branch=branch, now=self.now)
+        )
+
+    def _is_relevant(self, entry: Override, case: RequiredScenario) -> bool:
+        """Return whether an override's objective counts for the requirement."""
+        required = case.requirement.objectives
+        return (
+            not required
+            or entry.objective in required
+            or any(entry.objective in case.counted_objectives(one) for one in case.every)
+        )
+
+    def report_uses(self) -> tuple[OverrideUse, ...]:
+        """Return, for each override in the file, whether it was used or why it was rejected."""
+        return tuple(self._report_use(entry) for entry in self.file.entries)
+
+    def _report_use(self, entry: Override) -> OverrideUse:
+        """Return the decision's entry for one override: what it accepted, or why it was rejected."""
+        why = None
+        if entry.id not in self.used:
+            general = check_override(entry, self.file, self.subject, now=self.now, checked=self.checked)
+            why = (
+                general
+                or self.refused.get(entry.id)
+                or OverrideRejection("not-required", "the build does not need an override for that scenario id and objective")
+            )
+        approvers = f"{entry.approver} and {entry.second_approver}" if entry.second_approver else entry.approver
+        return OverrideUse(
+            id=entry.id,
+            scenario=entry.scenario,
+            objective=entry.objective,
+            refusal=why.code if why else "",
+            sentence=why.sentence if why else f"accepts {entry.accept} ({entry.ticket}: {entry.reason})",
+            identity="" if why else f"approved by {approvers}; {describe_approver_proof(entry, self.checked)}",
+            digest=entry.digest,
+        )
+
+
+def _evaluate_requirement(
+    selection: SelectedScenarios, evidence: Evidence, policy: Policy, *, tracker: _OverrideTracker, now: int
+) -> Iterable[Item]:
+    """Yield a decision item for each scenario of a requirement, and one if it selects too few scenarios."""
+    requirement = selection.requirement
+    found = len(selection.scenarios)
+    if found < requirement.at_least:
+        sentence = f"{format_count(found, 'scenario')} found; at least {requirement.at_least} required"
+        remedy = "import the missing results, or correct the policy"
+        if evidence.files is not None and evidence.files.defined:
+            remedy = f"add the scenarios to {evidence.files.unlisted or evidence.files.where}, or correct the policy"
+            remedy += evidence.files.unlisted_branch_advice(policy.own_branch or "main")
+        yield _requirement_item(requirement, "too-few-scenarios", sentence, remedy=remedy)
+    for scenario in selection.scenarios:
+        required = build_required_scenario(requirement, scenario, evidence, now=now, subject=tracker.subject)
+        item = evaluate_scenario(tracker.apply(required, policy), evidence, policy)
+        tracker.used |= set(item.overrides)
+        if (
+            evidence.files is not None
+            and item.code not in (*PASSING_CODES, *FAILURE_CODES)
+            and required.defined
+            and required.defined.stricter
+        ):
+            item = structs.replace(
+                item, remedy=item.remedy + evidence.files.unlisted_branch_advice(policy.own_branch or "main")
+            )
+        yield item
+
+
+def _requirement_item(requirement: Requirement, code: ItemCode, sentence: str, *, remedy: str) -> Item:
+    """Build a decision item about a whole requirement."""
+    return Item(requirement=requirement.id, scenario="", mode=requirement.mode, code=code, sentence=sentence, remedy=remedy)
+
+
+def _policy_item(code: ItemCode, sentence: str, *, remedy: str) -> Item:
+    """Build a blocking decision item about the policy as a whole."""
+    return Item(requirement="", scenario="", mode="blocking", code=code, sentence=sentence, remedy=remedy)
+
+
+def _check_policy_conditions(policy: Policy, evidence: Evidence, subject: Subject, *, now: int) -> Iterable[Item]:
+    """Yield an item for each unmet condition that concerns no single scenario, such as a missing nightly run."""
+    if not subject.known(policy.match):
+        option = "--subject commit=…" if policy.match == "commit" else "--digest FILE"
+        yield _policy_item("subject-unknown", f"match: {policy.match} needs {option}", remedy=f"pass {option}")
+    required = {
+        name for selection in evidence.asked if selection.requirement.mode == "blocking" for name in selection.scenarios
+    }
+    if evidence.held_to_git and (unread := [name for name in evidence.unread if name in required]):
+        sentence = f"the evidence bundle of {format_list(unread)} cannot be read, so its objectives are unknown"
+        yield _policy_item(
+            "no-objective", sentence, remedy="pass the location of the bundles with --artifacts, or run the scenario again"
+        )
+    if never := _undeployed_digests(evidence, policy, subject):
+        sentence = f"no run of this build deployed the binary {format_list(digest[:12] for digest in never)}"
+        yield _policy_item("other-subject", sentence, remedy="test that binary, or remove its --digest")
+    selecting = any(selects_by_filter(one) for one in policy.requirements if one.mode == "blocking")
+    if selecting and evidence.files is not None and (invalid := evidence.files.invalid):
+        sentence = (
+            f"{format_list(invalid)} of {evidence.files.invalid_in} cannot be loaded, so the required scenarios are not known"
+        )
+        remedy = "fix what `meshkit-chaos lint` reports; or list only your scenario files in the policy, with `files: […]`"
+        remedy += evidence.files.unlisted_branch_advice(policy.own_branch or "main")
+        yield _policy_item("too-few-scenarios", sentence, remedy=remedy)
+    if selecting and evidence.files is not None and (unmatched := evidence.files.unmatched):
+        sentence = f"no scenario file matches {format_list(unmatched)} in the policy's `files`"
+        yield _policy_item(
+            "too-few-scenarios", sentence, remedy="correct or remove that entry; paths start at the repository's root"
+        )
+    if selecting and evidence.lost_shards:
+        sentence = f"no result came from {format_list(evidence.lost_shards)}, and git does not know the scenarios of that file"
+        yield _policy_item("too-few-scenarios", sentence, remedy="run that shard for this build, and import the results")
+    if evidence.held_to_git and evidence.files is not None and (unknown := evidence.files.unknown):
+        remedy = "; ".join(filter(None, (f"fetch it and check the gate again: {unknown.command}", unknown.others)))
+        item = _policy_item("too-few-scenarios", f"{unknown.cause}, so its scenarios and limits are not known", remedy=remedy)
+        yield structs.replace(item, commands=(unknown.command,))
+    if policy.nightly is not None and (evidence.nightly_silent or not evidence.nightly_came):
+        yield _missing_nightly_item(policy, policy.nightly, evidence)
+    for module, within in policy.exercised_within.items():
+        at = evidence.exercised.get(module)
+        if at is None:
+            sentence = f"the module {module} has never been tested with a fault"
+        elif now - at > within.ns:
+            ago = Duration((now - at) // 10**9 * 10**9)
+            sentence = f"the module {module} was last tested with a fault {ago} ago; at most {within} is allowed"
+        else:
+            continue
+        yield _policy_item("not-exercised", sentence, remedy=_untested_module_remedy(module, policy, evidence))
+
+
+def _untested_module_remedy(module: str, policy: Policy, evidence: Evidence) -> str:
+    """Return advice on how to test a module that has not recently been tested with a fault."""
+    where = f" in an environment of the class {policy.environment_class}" if policy.environment_class else ""
+    defined = evidence.files.defined if evidence.files else ()
+    found = next((one for one in defined if have_common_name([module], one.scenario.modules)), None)
+    if found is None:
+        return f"run a scenario that lists {module} in its `modules`{where}, and import the results"
+    command = format_run_command(found.scenario.id, RunContext().with_file(found.file), [])
+    return f"run a scenario that covers {module}{where}, and import the results: {command}"
+
+
+def _undeployed_digests(evidence: Evidence, policy: Policy, subject: Subject) -> list[str]:
+    """Return the build's binary digests that none of its runs deployed.
+
+    A result matches the build if all its binaries belong to the build, so the build can still have untested binaries.
+    """
+    runs = [run for results in evidence.tested.values() for result in results for run in result.runs]
+    deployed = {digest for run in runs for digest in (*run.binaries.values(), *(one.digest for one in run.executables))}
+    return [one for one in subject.digests if one not in deployed] if policy.match == "digest" and deployed else []
+
+
+def _missing_nightly_item(policy: Policy, nightly: Nightly, evidence: Evidence) -> Item:
+    """Build the blocking item for a missing nightly run, with a command to run it manually."""
+    when = (
+        "the schedule has no past date"
+        if evidence.nightly_expected is None
+        else f"it was due at {minute(evidence.nightly_expected)}"
+    )
+    where = f" in {format_list(evidence.nightly_silent)}" if evidence.nightly_silent else ""
+    sentence = f"the nightly run is missing{where}: {when}, and none has reported since"
+    labels = nightly.subject | ({"cluster": evidence.nightly_silent[0]} if where else {})
+    labels = {"commit": "HEAD"} | ({"branch": policy.own_branch} if policy.own_branch else {}) | labels
+    branch = labels.get("branch", "the default branch")
+    on_trunk = labels.get("branch", "") in ("", policy.own_branch, *policy.default_branches)
+    command = format_run_command("", _nightly_run_context(evidence, labels, on_trunk=on_trunk), subject_options(labels))
+    each = (
+        f", in each of {format_list(nightly.clusters)} with its --env and --subject cluster=NAME," if nightly.clusters else ""
+    )
+    by_hand = f"run it in a checkout of {branch}{'' if where else each} and import the results"
+    remedy = f"find out why it did not start, and wait for the next one; or {by_hand}: {command}"
+    return structs.replace(_policy_item("nightly-missing", sentence, remedy=remedy), commands=(command,))
+
+
+def _nightly_run_context(evidence: Evidence, labels: Mapping[str, str], *, on_trunk: bool) -> RunContext:
+    """Return the options for repeating a missing nightly run in its cluster, with the default branch's current paths."""
+    results = [one for held in (evidence.tested, evidence.trail) for ones in held.values() for one in ones]
+    file_only = RunContext().with_file(results[0].context.file) if results else RunContext()
+    model = next((one for one in results if labels.get("cluster") in (None, cluster_of(one))), None)
+    if "cluster" in labels:  # the default environment is probably another cluster's
+        file_only = structs.replace(file_only, options=(*file_only.options, "--env", "…"))
+    context = model.context.without_var_values() if model is not None else file_only
+    if (files := evidence.files) is None or not on_trunk:
+        return context
+    defined = files.on_trunk or files.defined
+    if defined and (files.moved.get(context.file.removeprefix("./")) is not None or not results):
+        ran = {one.scenario for one in results if one.context.file == context.file}
+        context = context.with_file(next((one for one in defined if one.scenario.id in ran), defined[0]).file)
+    return context.with_paths({old: new or "…" for old, new in files.moved.items()})
+
+
+def _summarise_decision(items: list[Item], blocking: list[Item]) -> str:
+    """Summarise a decision in one sentence.
+
+    A scenario that several requirements select is counted once, with its worst item.
+    """
+    best_first = sorted(items, key=lambda item: (item.code not in PASSING_CODES, item.code == "waived"))
+    required = list({item.scenario: item for item in best_first if item.mode == "blocking" and item.scenario}.values())
+    if not blocking:
+        waived = sum(item.code == "waived" for item in required)
+        by_override = f": {len(required) - waived} passed, {waived} accepted by override" if waived else ""
+        return f"{format_count(len(required), 'required scenario')}{by_override or ' passed'}{_simulation_suffix(required)}"
+    urgent = sorted(blocking, key=lambda item: (item.code not in FAILURE_CODES, not item.scenario))
+    named = format_list(dict.fromkeys(_summarise_item(item) for item in urgent))
+    good = sum(item.code in PASSING_CODES for item in required)
+    return f"{named}; {good} of {format_count(len(required), 'required scenario')} passed{_simulation_suffix(required)}"
+
+
+def _simulation_suffix(required: list[Item]) -> str:
+    """Return the suffix that marks a summary as based on simulated results, or an empty string."""
+    count = sum(item.simulated and item.code != "other-class" for item in required)
+    if not count:
+        return ""
+    return ", simulated" if count == len(required) else f", {count} of them simulated"
+
+
+_CODE_PHRASES: dict[ItemCode, str] = {
+    "failed": "failed",
+    "regression": "is worse than earlier releases",
+    "inconclusive": "is inconclusive",
+    "invalid": "is invalid",
+    "not-run": "did not run",
+    "missing": "has no result",
+    "stale": "has no recent result",
+    "other-subject": "has no result for this build",
+    "other-class": "has no result from the required environment class",
+    "no-objective": "lacks an objective",
+    "too-few-runs": "has too few runs",
+    "no-baseline": "has no baseline",
+}
+
+
+def _summarise_item(item: Item) -> str:
+    """Return a short phrase that explains why an item blocks the release."""
+    if not item.scenario:
+        return item.sentence
+    if item.simulated and item.code == "other-class":
+        return f"{item.scenario} ran only in a simulated environment"
+    if item.code == "failed" and item.verdict == "pass":
+        return f"{item.scenario} failed in recent nightly runs"
+    if item.code == "missing" and item.invocation:
+        return f"{item.scenario} lacks one of its required results"
+    if item.eased and item.code == "no-objective":
+        return f"{item.scenario} is less strict than on the protected branch"
+    return f"{item.scenario} {_CODE_PHRASES.get(item.code, item.code)}"
+
+
+def _never_failed_scenarios(items: Iterable[Item], evidence: Evidence) -> tuple[str, ...]:
+    """Return the blocking scenarios that have never failed, and so are not known to be able to fail."""
+    names = dict.fromkeys(item.scenario for item in items if item.mode == "blocking" and item.scenario)
+    return tuple(name for name in names if name not in evidence.seen_failing)
+
+
+def _limit_source_notes(evidence: Evidence) -> Iterable[str]:
+    """Yield a note that names the commit that the limits come from, if it is known."""
+    if evidence.held_to_git and (files := evidence.files) is not None and files.defined and not files.unknown:
+        yield f"the limits come from {files.where}" + (f": {files.why}" if files.why else "")
+
+
+def _skipped_check_notes(evidence: Evidence) -> Iterable[str]:
+    """Yield notes on the scenarios that the decision did not require or could not check."""
+    if evidence.not_there and not (evidence.files and evidence.files.invalid):
+        yield f"not required, because {evidence.belongs} does not have it: {format_list(evidence.not_there)}"
+    if evidence.unread:
+        names = format_list(evidence.unread)
+        yield (
+            f"the objectives of {names} were not checked, because the evidence bundle cannot be read; pass its location "
+            "with --artifacts"
+        )
+
+
+def _false_alarm_notes(policy: Policy, items: Iterable[Item]) -> tuple[str, ...]:
+    """Return a note on the false alarm rates of the decision's comparisons, per objective and overall."""
+    compared = {(item.scenario, one.objective) for item in items for one in item.comparisons}
+    if policy.regression is None or not compared:
+        return ()
+    rate = policy.regression.false_alarms.value
+    overall = min(1.0, rate * len(compared))
+    each = (
+        f"compared {format_count(len(compared), 'objective')} with earlier releases: the false alarm rate is at most "
+        f"{format_share(rate)} for each"
+    )
+    return (f"{each}, and at most {format_share(overall)} overall; these rates do not hold if the test environment drifts",)

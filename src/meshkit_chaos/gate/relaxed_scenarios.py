@@ -1,0 +1,459 @@
+"""Detection of builds that ran a less strict scenario than the protected branch defines.
+
+The reference is the scenario in git if a ref was given, and otherwise the version in that branch's newest run. If neither is
+available, the build is compared with earlier builds, and the decision notes that.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from dataclasses import dataclass
+from itertools import chain
+
+from msgspec import Struct, structs
+
+from meshkit_chaos.clock import minute
+from meshkit_chaos.gate.evidence import MAX_EARLIER_RESULTS, Evidence
+from meshkit_chaos.gate.fix_confirmation import results_with_offsets
+from meshkit_chaos.gate.policy import Policy
+from meshkit_chaos.gate.relabelling import LaterLabels, no_later_labels
+from meshkit_chaos.gate.release_candidate import Subject
+from meshkit_chaos.gate.release_comparison import find_objective
+from meshkit_chaos.gate.scenario_files import DefinedScenario, ScenarioFiles
+from meshkit_chaos.gate.scenario_selection import group_by_file, in_required_class
+from meshkit_chaos.gate.scenario_strictness import Relaxation, RelaxedScenario, find_environment_relaxations, find_relaxations
+from meshkit_chaos.history.cluster_results import cluster_of, prefix_with_cluster
+from meshkit_chaos.history.data_model import HistoryReader, PastRun, PastScenario, RecordedScenarios, ResultQuery
+from meshkit_chaos.history.injection_windows import FIXED_OFFSET, distinct_windows, injection_window
+from meshkit_chaos.scenario.environment import EnvironmentDescription
+from meshkit_chaos.scenario.model import Scenario
+from meshkit_chaos.text_formatting import format_duration
+
+
+class CommittedScenario(Struct, frozen=True, kw_only=True):
+    """A scenario and its environment as committed to git.
+
+    ``where`` describes the commit. ``environment`` is None if git does not have the file.
+    """
+
+    where: str
+    scenario: Scenario
+    environment: EnvironmentDescription | None = None
+
+
+def no_committed_scenario(ran: RecordedScenarios, scenario: str, branch: str) -> CommittedScenario | None:
+    """Return None. This is the default lookup of a committed scenario when git is not used."""
+    del ran, scenario, branch
+    return None
+
+
+def no_branch_lookup(file: str, scenario: str, branch: str) -> bool | None:
+    """Return None (unknown). This is the default check of whether a branch has a scenario when git is not used."""
+    del file, scenario, branch
+    return None
+
+
+def no_scenario_files(branch: str) -> ScenarioFiles | None:
+    """Return None. This is the default lookup of a branch's scenario files when git is not used."""
+    del branch
+    return None
+
+
+@dataclass(frozen=True, slots=True)
+class ScenarioSources:
+    """The lookups for scenario definitions, from run records and from git. Each returns None for "unknown".
+
+    ``recorded``: the scenarios as an invocation ran them. ``committed``: one of them as a protected branch defines it; an empty
+    branch name means the policy's own branch. ``holds``: whether such a branch has a scenario that was run from a file.
+    ``files``: the scenario files of such a branch. ``in_build``: whether the build has a file. ``changed_files``: the files
+    that differ between two commits. For ``own_environment``, ``versions`` and ``with_env_option``, see ``GitScenarios``.
+    """
+
+    recorded: Callable[[str], RecordedScenarios | None]
+    committed: Callable[[RecordedScenarios, str, str], CommittedScenario | None] = no_committed_scenario
+    holds: Callable[[str, str, str], bool | None] = no_branch_lookup
+    files: Callable[[str], ScenarioFiles | None] = no_scenario_files
+    in_build: Callable[[str], bool | None] = lambda _: True
+    changed_files: Callable[[str, str], tuple[str, ...] | None] = lambda _one, _other: None
+    own_environment: Callable[[str], EnvironmentDescription | None] = lambda _: None
+    versions: Callable[[str], Iterable[tuple[str, EnvironmentDescription]]] = lambda _: ()
+    with_env_option: Callable[[DefinedScenario, str], DefinedScenario] = lambda one, _: one
+    later_labels: LaterLabels = no_later_labels
+
+
+def add_relaxations(
+    evidence: Evidence, reader: HistoryReader, policy: Policy, subject: Subject, sources: ScenarioSources
+) -> Evidence:
+    """Return the evidence with the ways in which each required scenario was less strict when it last ran.
+
+    The evidence also lists the scenarios for which this is unknown, because their record cannot be read.
+    """
+    checker = _StrictnessChecker(reader, policy, subject, sources, evidence.stands_for)
+    decided = {
+        name: newest
+        for name in dict.fromkeys(name for selection in evidence.asked for name in selection.scenarios)
+        if (newest := next((one for one in evidence.tested.get(name, ()) if one.runs), None)) and _may_count(newest)
+    }
+    found = {name: relaxed for name, newest in decided.items() if (relaxed := checker.find_relaxed(name, newest)) is not None}
+    found = {
+        name: left for name, relaxed in found.items() if (left := checker.left(relaxed, evidence.tested[name])) is not None
+    }
+    if sources.committed is not no_committed_scenario:
+        for name, more in _relaxations_in_other_results(evidence, checker):
+            if more is not None:
+                found[name] = _merge_relaxations(found[name], more) if name in found else more
+    unread = tuple(name for name, one in decided.items() if _passed_in_part(one) and sources.recorded(one.invocation) is None)
+    weaker = frozenset(_find_weaker_results(evidence, decided, checker))
+    held_to_git = sources.committed is not no_committed_scenario
+    foreign = evidence.foreign_environments.union(_foreign_environments(evidence, policy, subject, sources))
+    return structs.replace(
+        evidence,
+        eased=found,
+        weaker=weaker,
+        unread=unread,
+        held_to_git=held_to_git,
+        foreign_environments=foreign,
+        with_env_option=_plan_env_options(evidence, sources),
+    )
+
+
+def _plan_env_options(evidence: Evidence, sources: ScenarioSources) -> dict[tuple[str, str], dict[str, DefinedScenario]]:
+    """Return the restore plan of each defined scenario for each ``--env`` value that its results used."""
+    results = chain.from_iterable((*evidence.tested.values(), *evidence.trail.values()))
+    paths = dict.fromkeys(filter(None, (one.context.environment for one in results)))
+    defined = evidence.files.defined if evidence.files and paths else ()
+    return {(one.file, one.scenario.id): {path: sources.with_env_option(one, path) for path in paths} for one in defined}
+
+
+def _foreign_environments(evidence: Evidence, policy: Policy, subject: Subject, sources: ScenarioSources) -> Iterator[str]:
+    """Yield the ``--env`` paths of earlier runs that a checkout of the build cannot use.
+
+    A file that git does not know may be generated. But if only pull requests used it, its branch may have been deleted.
+    """
+    branches: dict[str, set[str]] = {}
+    for result in chain.from_iterable(evidence.trail.values()):
+        if result.context.environment:
+            branches.setdefault(result.context.environment, set()).add(result.subject.get("branch", ""))
+    for path, names in branches.items():
+        in_build = sources.in_build(path)
+        if in_build is False or not (
+            in_build or any(result in ("", subject.branch) or policy.protects(result) for result in names)
+        ):
+            yield path
+
+
+def _may_count(result: PastScenario) -> bool:
+    """Return whether a result's verdict can count for a requirement: pass, fail or inconclusive.
+
+    An inconclusive result counts if an override accepts it, or if the requirement names other objectives.
+    """
+    return result.verdict in ("pass", "fail", "inconclusive")
+
+
+def _passed_in_part(result: PastScenario) -> bool:
+    """Return whether a result passed, or is inconclusive with at least one passing objective."""
+    return result.verdict == "pass" or (result.verdict == "inconclusive" and "pass" in result.objectives.values())
+
+
+def _find_weaker_results(
+    evidence: Evidence, newest: Mapping[str, PastScenario], checker: _StrictnessChecker
+) -> Iterator[tuple[str, str]]:
+    """Yield the invocation and scenario of each result whose runs were less strict than required.
+
+    Only scenarios whose runs are counted are checked, because each check reads a record.
+    """
+    counted = {
+        name
+        for result in evidence.asked
+        if result.requirement.runs > 1 or result.requirement.regression
+        for name in result.scenarios
+    }
+    for name, reference in newest.items():
+        nights = results_with_offsets(evidence.nights.get(name, ()))
+        own = evidence.tested[name] if name in counted or name in evidence.nights else ()
+        for result in (*own, *nights):
+            if _may_count(result) and checker.is_weaker(result, reference):
+                yield result.invocation, name
+
+
+def _relaxations_in_other_results(
+    evidence: Evidence, checker: _StrictnessChecker
+) -> Iterator[tuple[str, RelaxedScenario | None]]:
+    """Yield the relaxations that the newest result may hide: in other clusters, classes, files or late passes."""
+    for results in _group_by_required_cluster(evidence):
+        yield results[0].scenario, checker.find_relaxed_in_cluster(results)
+    for selection in evidence.asked:
+        for name in selection.scenarios:
+            counting = [one for one in evidence.tested.get(name, ()) if in_required_class(selection.requirement, one)]
+            yield from ((name, checker.find_missed_limits(result)) for result in _late_passes(counting))
+            with_runs = tuple(one for one in counting if one.runs)
+            if with_runs and with_runs[0] is not evidence.tested[name][0] and _may_count(with_runs[0]):
+                yield name, checker.find_relaxed_in_cluster(with_runs)  # the newest result is of another environment class
+            files = evidence.files.variants(evidence.stands_for.get(name, name)) if evidence.files else ()
+            for file, results in group_by_file(counting, files).items():
+                eased = checker.find_relaxed_in_cluster(results) if _may_count(results[0]) else None
+                yield name, eased and structs.replace(eased, file=file)
+
+
+def _merge_relaxations(first: RelaxedScenario, more: RelaxedScenario) -> RelaxedScenario:
+    """Merge two sets of relaxations, adding only those for objectives that the first set lacks.
+
+    Each objective keeps an example, so that an override for one objective does not hide the others.
+    """
+    covered = {one.objective for one in first.easings}
+    return structs.replace(first, easings=(*first.easings, *(one for one in more.easings if one.objective not in covered)))
+
+
+def _late_passes(results: list[PastScenario]) -> Iterator[PastScenario]:
+    """Return the passes that took longer than the limit of another run of the build. Only their records need reading."""
+    limits = {(one.name, one.limit) for result in results for run in result.runs for one in run.objectives}
+    return (one for one in results if any(_passed_late(one, name, limit) for name, limit in limits))
+
+
+def _passed_late(result: PastScenario, objective: str, limit: int | None) -> bool:
+    """Return whether an objective passed in some run with a time that certainly exceeds ``limit`` (ns)."""
+    times = (one.lo for run in result.runs if (one := find_objective(run, objective)) and one.verdict == "pass")
+    return limit is not None and any(time is not None and time > limit for time in times)
+
+
+def _group_by_required_cluster(evidence: Evidence) -> Iterator[tuple[PastScenario, ...]]:
+    """Yield the build's results for each scenario in each cluster that must pass separately.
+
+    Failures are included, because an override may accept them.
+    """
+    for selection in evidence.asked:
+        for name in selection.scenarios:
+            groups: dict[str, list[PastScenario]] = {cluster: [] for cluster in selection.requirement.clusters}
+            for result in evidence.tested.get(name, ()):
+                if result.runs and cluster_of(result) in groups:
+                    groups[cluster_of(result)].append(result)
+            yield from (tuple(results) for results in groups.values() if results and _may_count(results[0]))
+
+
+def _marked_if_missed(easing: Relaxation, results: Iterable[PastScenario]) -> Relaxation:
+    """Mark a raised limit that a run really needed. Testing again cannot undo that, so the advice must not suggest it."""
+    missed = any(_passed_late(result, easing.objective, easing.limit) for result in results)
+    return structs.replace(easing, missed=True) if missed else easing
+
+
+def _all_runs_within_limit(relaxation: Relaxation, runs: list[PastRun]) -> bool:
+    """Return whether every run met the stricter time limit that a relaxation raised."""
+    limit = relaxation.limit
+    if limit is None or not relaxation.objective:
+        return False
+    times = [find_objective(run, relaxation.objective) for run in runs]
+    return bool(times) and all(one is not None and one.hi is not None and one.hi <= limit for one in times)
+
+
+@dataclass(frozen=True, slots=True)
+class _StrictnessChecker:
+    """A comparer of the scenarios that a build ran with the versions that the protected branch requires."""
+
+    reader: HistoryReader
+    policy: Policy
+    subject: Subject
+    forms: ScenarioSources
+    stands_for: Mapping[str, str]
+
+    def find_relaxed(self, scenario: str, newest: PastScenario, *, git_only: bool = False) -> RelaxedScenario | None:
+        """Return how the scenario of a result is less strict than required, or None if it is not or that is unknown.
+
+        Earlier results serve as the reference if git has none, unless ``git_only`` is set.
+        """
+        ran = self.forms.recorded(newest.invocation)
+        actual = ran.scenarios.get(scenario) if ran is not None else None
+        if ran is None or actual is None:
+            return None
+        name = self.stands_for.get(scenario, scenario)
+        environments = {name: environment} if (environment := ran.environments.get(scenario)) else {}
+        required = self.forms.committed(
+            structs.replace(ran, scenarios={name: actual}, environments=environments), name, self._protected_branch(newest)
+        )
+        if required is not None:
+            where = _same_file_relaxations(required.environment, ran.environments.get(scenario))
+            return _relaxed_or_none(
+                required.where,
+                (*find_relaxations(required.scenario, actual), *where, *_fixed_offset_relaxation(required.scenario, newest)),
+            )
+        if git_only:
+            return None
+        if chosen := _fixed_offset_relaxation(actual, newest):
+            return _relaxed_or_none("in its own file", chosen)
+        candidates = (
+            self._compare_with_earlier(earlier, where, newest, ran)
+            for earlier, where in self._reference_results(scenario, newest)
+        )
+        return next((one for one in candidates if one is not None), None)
+
+    def is_weaker(self, result: PastScenario, newest: PastScenario) -> bool:
+        """Return whether a result's runs were less strict than required.
+
+        Without git, the build's newest result is the reference.
+        """
+        if result.invocation == newest.invocation or _same_settings(result, newest):
+            return False
+        ran, reference = (self.forms.recorded(one.invocation) for one in (result, newest))
+        if ran is None or reference is None or newest.scenario not in reference.scenarios:
+            return False
+        recorded_id = next((one for one in (result.scenario, result.was) if one in ran.scenarios), None)
+        if recorded_id is None:
+            return False
+        actual, environment = ran.scenarios[recorded_id], ran.environments.get(recorded_id)
+        name = self.stands_for.get(newest.scenario, newest.scenario)
+        required = self.forms.committed(
+            structs.replace(ran, scenarios={name: actual}, environments={name: environment} if environment else {}),
+            name,
+            self._protected_branch(newest),
+        )
+        if required is None and (cluster_of(result), ran.file) != (cluster_of(newest), reference.file):
+            return False
+        required = required or CommittedScenario(
+            where="", scenario=reference.scenarios[newest.scenario], environment=reference.environments.get(recorded_id)
+        )
+        found = (
+            *find_relaxations(required.scenario, structs.replace(actual, repeats=required.scenario.repeats)),
+            *_same_file_relaxations(required.environment, environment),
+            *_fixed_offset_relaxation(required.scenario, result),
+        )
+        own = self.subject.tested_by(result, self.policy.match)  # its late times need an override anyway
+        return any(not (one.objective and own) and not _all_runs_within_limit(one, list(result.runs)) for one in found)
+
+    def find_relaxed_in_cluster(self, results: tuple[PastScenario, ...]) -> RelaxedScenario | None:
+        """Return how one cluster's newest result is less strict than the version in git, or None.
+
+        A cluster may have its own scenario files, so the results of other clusters are no reference for it.
+        """
+        newest = results[0]
+        relaxed = self.find_relaxed(newest.scenario, newest, git_only=True)
+        if relaxed is None or (remaining := self.left(relaxed, results)) is None:
+            return None
+        return _relaxed_or_none(
+            remaining.than,
+            tuple(structs.replace(one, sentence=prefix_with_cluster(newest, one.sentence)) for one in remaining.easings),
+        )
+
+    def find_missed_limits(self, result: PastScenario) -> RelaxedScenario | None:
+        """Return the protected branch's time limits that a passing result exceeded. Like failures, these keep counting."""
+        relaxed = self.find_relaxed(result.scenario, result, git_only=True)
+        if relaxed is None:
+            return None
+        late = (one for one in relaxed.easings if _passed_late(result, one.objective, one.limit))
+        return _relaxed_or_none(
+            relaxed.than,
+            tuple(structs.replace(one, sentence=prefix_with_cluster(result, one.sentence), missed=True) for one in late),
+        )
+
+    def left(self, relaxed: RelaxedScenario, results: tuple[PastScenario, ...]) -> RelaxedScenario | None:
+        """Drop the relaxations for limits that were tightened after the build, and that its measured times meet anyway."""
+        runs = [run for result in results for run in result.runs]
+        relaxed = structs.replace(relaxed, easings=tuple(_marked_if_missed(easing, results) for easing in relaxed.easings))
+        late = tuple(one for one in relaxed.easings if not _all_runs_within_limit(one, runs))
+        return (
+            relaxed
+            if (late and len(late) == len(relaxed.easings)) or not self._limits_were_reviewed(results)
+            else _relaxed_or_none(relaxed.than, late)
+        )
+
+    def _limits_were_reviewed(self, results: tuple[PastScenario, ...]) -> bool:
+        """Return whether the build's limits were reviewed.
+
+        They were if the build is merged, or if its protected branch ran another build with limits that were no stricter.
+        """
+        if self.subject.merged_into:
+            return True
+        newest = next(result for result in results if result.runs)
+        ran = self.forms.recorded(newest.invocation)
+        own = self._protected_branch(newest)
+        for branch in (own,) if own else self.policy.trunks:
+            query = ResultQuery(
+                scenarios=(newest.scenario,),
+                subject={"branch": branch},
+                before=newest.at,
+                newest=MAX_EARLIER_RESULTS,
+                invalidated=True,
+            )
+            for result in self.reader.results(query):
+                other = self.forms.recorded(result.invocation)
+                earlier = other.scenarios.get(result.scenario) if other is not None else None
+                if ran is None or earlier is None or self.subject.tested_by(result, self.policy.match):
+                    continue
+                if not find_relaxations(earlier, ran.scenarios[result.scenario]):
+                    return True
+        return False
+
+    def _protected_branch(self, newest: PastScenario) -> str:
+        """Return the build's branch if it is protected, or else an empty string.
+
+        An old release is compared with its own branch, so that later requirements do not apply to it.
+        """
+        branch = self.subject.branch or newest.subject.get("branch", "")
+        return branch if branch and self.policy.protects(branch) else ""
+
+    def _compare_with_earlier(
+        self, earlier: PastScenario, where: str, newest: PastScenario, ran: RecordedScenarios
+    ) -> RelaxedScenario | None:
+        """Return how the newest result's scenario is less strict than that of an earlier result, or None.
+
+        Equal plans are equally strict, so the earlier record is only read if the plans differ.
+        """
+        before, now = ({(run.plan_digest, injection_window(run)) for run in one.runs} for one in (earlier, newest))
+        other = self.forms.recorded(earlier.invocation) if before != now else None
+        required = other.scenarios.get(earlier.scenario) if other is not None else None
+        if other is None or required is None:
+            return None
+        name = newest.scenario
+        in_environment = _same_file_relaxations(other.environments.get(earlier.scenario), ran.environments.get(name))
+        return _relaxed_or_none(where, (*find_relaxations(required, ran.scenarios[name]), *in_environment))
+
+    def _reference_results(self, scenario: str, newest: PastScenario) -> Iterator[tuple[PastScenario, str]]:
+        """Yield the results that show how a scenario is defined, each with a description of its origin.
+
+        They come from the protected branch, or from earlier builds if that branch has none.
+        """
+        own = self._protected_branch(newest)
+        for branch in (own,) if own else self.policy.trunks:
+            query = ResultQuery(scenarios=(scenario,), subject={"branch": branch}, newest=MAX_EARLIER_RESULTS, invalidated=True)
+            found = [result for result in self.reader.results(query) if result.runs]
+            if found:
+                yield found[0], f"on {branch}, as of {minute(found[0].at)}"
+                return
+        before = self.reader.results(
+            ResultQuery(scenarios=(scenario,), before=newest.at, newest=2 * MAX_EARLIER_RESULTS, invalidated=True)
+        )
+        others = (result for result in before if result.runs and not self.subject.tested_by(result, self.policy.match))
+        same_branch = [result for result in others if result.subject.get("branch") == newest.subject.get("branch")]
+        for result in same_branch[:MAX_EARLIER_RESULTS]:
+            named = result.subject.get("commit") or "an earlier build"
+            yield result, f"in {named} (pass --policy-ref to compare with the protected branch instead)"
+
+
+def _same_settings(result: PastScenario, other: PastScenario) -> bool:
+    """Return whether two results have the same known settings digest and the same injection windows."""
+    return bool(result.context.settings) and (result.context.settings, distinct_windows([result])) == (
+        other.context.settings,
+        distinct_windows([other]),
+    )
+
+
+def _fixed_offset_relaxation(required: Scenario, result: PastScenario) -> tuple[Relaxation, ...]:
+    """Return a relaxation if a result used a fixed injection offset although the scenario requires random ones."""
+    if not required.spread.ns or FIXED_OFFSET not in distinct_windows([result]):
+        return ()
+    return (Relaxation(sentence=f"spread: {format_duration(required.spread.ns)} → a fixed injection offset"),)
+
+
+def _same_file_relaxations(
+    required: EnvironmentDescription | None, ran: EnvironmentDescription | None
+) -> tuple[Relaxation, ...]:
+    """Return the relaxations between two versions of one environment file. Empty if the paths differ.
+
+    Running in a different environment is governed by the policy's environment classes instead.
+    """
+    if required is None or ran is None or required.path != ran.path:
+        return ()
+    return find_environment_relaxations(required, ran)
+
+
+def _relaxed_or_none(reference: str, relaxations: tuple[Relaxation, ...]) -> RelaxedScenario | None:
+    """Bundle relaxations with a description of the stricter ``reference``, or return None if there are none."""
+    return RelaxedScenario(than=reference, easings=relaxations) if relaxations else None

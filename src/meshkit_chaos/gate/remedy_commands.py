@@ -1,0 +1,206 @@
+"""Suggested commands that would open a closed gate: reruns, and overrides that accept exactly what was measured."""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+from typing import Final
+
+from msgspec import structs
+
+from meshkit_chaos.gate.decision import Item
+from meshkit_chaos.gate.override_validation import find_runs_to_accept
+from meshkit_chaos.gate.release_comparison import find_objective
+from meshkit_chaos.gate.required_scenario import RequiredScenario
+from meshkit_chaos.gate.scenario_files import DefinedScenario
+from meshkit_chaos.gate.scenario_selection import in_required_class
+from meshkit_chaos.history.cluster_results import cluster_of
+from meshkit_chaos.history.data_model import PastScenario, RunContext
+from meshkit_chaos.history.rerun_commands import format_run_command, subject_options
+from meshkit_chaos.slo import Duration
+
+_ROUNDING_NS: Final = 10**7
+"""Accepted times are rounded up to hundredths of a second."""
+_DEFAULT_WINDOW_NS: Final = 10**10
+"""The injection window to suggest if the failure occurred at a fixed offset and so has no window."""
+_APPROVAL_OPTIONS: Final = "--reason … --ticket … --author … --approver …"
+
+
+def override_commands(case: RequiredScenario, objectives: Sequence[str]) -> list[str]:
+    """Return the ``gate override`` commands that accept all failures of these objectives.
+
+    They accept the longest time, or the number of failed runs for an objective without a measured end.
+    """
+    times: dict[str, int] = {}
+    counts: dict[str, int] = {}
+    for name in objectives:
+        bad = [one for _, one in find_runs_to_accept(case.every, name) if one is not None]
+        ends = [one.hi for one in bad if one.hi is not None]
+        if ends and len(ends) == len(bad):
+            times[name] = max((*ends, *_times_under_raised_limit(case, name)))
+        else:
+            counts[name] = max(1, len(bad))
+    commands = [_format_override_command(case, tuple(times), _within_option(max(times.values())))] if times else []
+    return commands + (
+        [_format_override_command(case, tuple(counts), f"--failing-runs {max(counts.values())}")] if counts else []
+    )
+
+
+def _times_under_raised_limit(case: RequiredScenario, objective: str) -> list[int]:
+    """Return an objective's measured times if the build raised its limit, because an override must cover them too.
+
+    See ``check_raised_limit``.
+    """
+    if case.relaxed is None or all(one.objective != objective for one in case.relaxed.easings):
+        return []
+    found = (find_objective(run, objective) for result in case.every for run in result.runs)
+    return [one.hi for one in found if one is not None and one.hi is not None]
+
+
+def time_override_command(case: RequiredScenario, objective: str) -> str:
+    """Return the command that accepts an objective's longest measured time, although it met the run's own limit."""
+    found = (find_objective(run, objective) for result in case.own for run in result.runs)
+    return _format_override_command(
+        case, (objective,), _within_option(max((one.hi or 0 for one in found if one is not None), default=0))
+    )
+
+
+def _within_option(ns: int) -> str:
+    """Format a time as a ``--within`` option, rounded up to hundredths of a second."""
+    return f"--within {-(-ns // _ROUNDING_NS) / 100:g}s"
+
+
+def nights_override_command(case: RequiredScenario, objectives: Sequence[str], nights: int) -> str:
+    """Return the ``gate override`` command that accepts a number of failed nights for these objectives."""
+    return _format_override_command(case, objectives, f"--failing-runs {nights}")
+
+
+def spread_rerun_command(case: RequiredScenario, repeats: int, window_ns: int, *, cluster: str) -> str:
+    """Return the command that reruns a scenario ``repeats`` times at different offsets of an injection window."""
+    return rerun_command(
+        case, "--repeat", str(repeats), "--spread", str(Duration(window_ns or _DEFAULT_WINDOW_NS)), cluster=cluster
+    )
+
+
+def rerun_command(case: RequiredScenario, *extra: str, cluster: str = "", runs: int = 0) -> str:
+    """Return the command that reruns a scenario for the build, with the options of an earlier run.
+
+    The options come from a run of this build if possible, and from ``cluster`` if one is given.
+    """
+    defined = _restore_plan_for(case, cluster)
+    if defined is None or defined.in_build is None:
+        return _format_run_command(case, extra, cluster, runs)
+    if case.scenario in defined.in_build and defined.commit not in case.subject.aliases and not defined.stricter:
+        own = structs.replace(defined, file=defined.in_build[case.scenario], own_environment="")
+        return _format_run_command(replace(case, defined=own), extra, cluster, runs)
+    return " && ".join(
+        [*_restore_commands(defined), _format_run_command(replace(case, scenario=defined.scenario.id), extra, cluster, runs)]
+    )
+
+
+def restore_and_run_command(case: RequiredScenario, cluster: str = "") -> str:
+    """Return the command that runs a scenario as defined by the commit that sets the limits."""
+    return " && ".join([*_restore_commands(_restore_plan_for(case, cluster)), _format_run_command(case, (), cluster, 0)])
+
+
+def with_environment_step(item: Item, case: RequiredScenario) -> Item:
+    """Add a manual step if the build's own environment file or scripts lack something that the scenario needs."""
+    planned = (_restore_plan_for(case, cluster) for cluster in ("", *case.requirement.clusters))
+    restored = (one for one in planned if one and any(line.startswith(tuple(_restore_commands(one))) for line in item.commands))
+    steps = dict.fromkeys(step for one in restored for step in _manual_steps(one))
+    if not steps:
+        return item
+    remedy = f"in a checkout of the build, first {', and '.join(steps)}, without committing; then {item.remedy}"
+    return structs.replace(item, remedy=remedy)
+
+
+def _manual_steps(defined: DefinedScenario) -> Iterator[str]:
+    """Describe the manual edits that a checkout of the build needs before it can run a required scenario."""
+    commit = f"commit {defined.commit[:12]}"
+    if defined.lacks:
+        yield f"copy only {', '.join(defined.lacks)} from {defined.environment} of {commit} into {defined.own_environment}"
+    if defined.changed_scripts:
+        yield (
+            f"take over any changes that the scenario needs from {', '.join(defined.changed_scripts)} of {commit}, but none "
+            "that "
+            "configure the system"
+        )
+
+
+def was_run_in(case: RequiredScenario, cluster: str) -> bool:
+    """Return whether an earlier run shows a cluster's environment, so that a command can be suggested for it."""
+    return any(cluster_of(one) == cluster for one in case.command_templates)
+
+
+def _restore_plan_for(case: RequiredScenario, cluster: str) -> DefinedScenario | None:
+    """Return the required scenario, with the files to restore for the environment that the command will use."""
+    if (defined := case.defined) is None:
+        return None
+    return case.with_env_option.get((defined.file, defined.scenario.id), {}).get(
+        _rerun_context(case, cluster).environment, defined
+    )
+
+
+def _rerun_context(case: RequiredScenario, cluster: str) -> RunContext:
+    """Return the run options that a suggested command reuses from an earlier result."""
+    template = _pick_template(case, cluster)
+    context = template.context if template is not None else RunContext()
+    if template is not None and template not in (*case.own, *case.siblings):
+        context = context.without_var_values()
+    if (defined := case.defined) is None:
+        return context
+    of_other_file = context.environment in {other.environment for other in case.variants} - {defined.environment}
+    if of_other_file or (defined.own_environment and context.environment == defined.environment):
+        context = context.without_environment()
+    return context.with_file(defined.file)
+
+
+def _format_run_command(case: RequiredScenario, extra: Sequence[str], cluster: str, runs: int) -> str:
+    """Build the ``meshkit-chaos run`` command for a required scenario, with its repeats and subject labels."""
+    context, defined = _rerun_context(case, cluster), case.defined
+    planned = defined.scenario.repeats.up_to if defined is not None else 1  # fewer repeats would be less strict
+    if not extra and (runs := runs or case.requirement.runs) > planned:
+        extra = ("--repeat", str(runs))
+    if defined is not None and not context.environment and not defined.environment:
+        extra = ("--env", "…", *extra)
+    elif defined is not None and not context.environment and defined.own_environment not in ("", defined.environment):
+        extra = ("--env", defined.own_environment, *extra)
+    pairs, template = dict(case.subject.pairs), _pick_template(case, cluster)
+    branch = case.branch or next(iter(case.subject.branches), "")
+    cluster = cluster or (cluster_of(template) if template is not None else "")
+    pairs |= {key: value for key, value in (("branch", branch), ("cluster", cluster)) if value}
+    return format_run_command(case.scenario, context, [*extra, *subject_options(pairs)])
+
+
+def _pick_template(case: RequiredScenario, cluster: str) -> PastScenario | None:
+    """Return the earlier result whose options a suggested command reuses.
+
+    That is the best candidate, unless only another environment is known to produce a verdict.
+    """
+    templates = [one for one in case.command_templates if cluster in ("", cluster_of(one))]
+    if not templates or templates[0] not in case.own:
+        return next(iter(templates), None)
+    alike = (one for one in templates if one.scenario == templates[0].scenario and cluster_of(one) == cluster_of(templates[0]))
+    decided = [one for one in alike if one.verdict in ("pass", "fail") and in_required_class(case.requirement, one)]
+    if decided and all(one.context.environment != templates[0].context.environment for one in decided):
+        return decided[0]
+    return templates[0]
+
+
+def _restore_commands(defined: DefinedScenario | None) -> list[str]:
+    """Return the ``git restore`` command that fetches a scenario's files, or an empty list if none is needed."""
+    if defined is None or not defined.restore:
+        return []
+    return [shlex.join(["git", "restore", "--source", defined.commit[:12], "--", defined.file, *defined.needs])]
+
+
+def _format_override_command(case: RequiredScenario, objectives: Sequence[str], accept_option: str) -> str:
+    """Build a ``gate override`` command for the build. ``accept_option`` is ``--within …`` or ``--failing-runs …``."""
+    subject = case.subject
+    digest = next(iter((*subject.digests, *subject.members.values())), "…")
+    pairs = {"commit": subject.commit} if subject.commit else {"digest": digest}
+    pairs |= {"branch": case.branch} if case.branch else {}
+    second = "" if case.renewed.isdisjoint(objectives) else " --second-approver …"
+    names, build = shlex.join((case.scenario, *objectives)), shlex.join(subject_options(pairs))
+    return f"meshkit-chaos gate override {names} {accept_option} {build} {_APPROVAL_OPTIONS}{second}"

@@ -1,0 +1,633 @@
+"""Evaluation of one required scenario: whether the build's results satisfy it, and what would open the gate.
+
+Every failure of the build counts, however old, and a later pass does not erase it. A newer pass replaces undecided results,
+except when the build is compared with earlier releases, where every result counts. The newest result must be a fresh pass,
+enough runs must have passed, and no announced result may be missing from the history.
+"""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Iterable
+from dataclasses import replace
+from fnmatch import fnmatchcase
+from typing import Final
+
+from msgspec import structs
+
+from meshkit_chaos.clock import minute
+from meshkit_chaos.errors import BUILD_FAILED
+from meshkit_chaos.gate.baseline_groups import ComparedObjective, compare_objective
+from meshkit_chaos.gate.decision import Comparison, Item, ItemCode, Sighting
+from meshkit_chaos.gate.evidence import CLOCK_TOLERANCE, Evidence
+from meshkit_chaos.gate.failure_rate import apply_nightly_overrides, check_failure_rate
+from meshkit_chaos.gate.failure_streak import find_streak_bounds
+from meshkit_chaos.gate.override_validation import find_runs_to_accept, has_late_measurement
+from meshkit_chaos.gate.overrides import Override
+from meshkit_chaos.gate.policy import Policy
+from meshkit_chaos.gate.release_comparison import find_objective
+from meshkit_chaos.gate.remedy_commands import (
+    override_commands,
+    rerun_command,
+    restore_and_run_command,
+    time_override_command,
+    was_run_in,
+    with_environment_step,
+)
+from meshkit_chaos.gate.required_scenario import (
+    RequiredScenario,
+    completed_cleanly,
+    describe_pass,
+    is_failure_accepted,
+    make_item,
+    meets_requirement,
+    passed_without_override,
+)
+from meshkit_chaos.gate.scenario_files import DefinedScenario
+from meshkit_chaos.gate.scenario_selection import explicit_scenarios, group_by_file, in_required_class, is_simulated_result
+from meshkit_chaos.gate.scenario_strictness import RelaxedScenario, find_relaxations
+from meshkit_chaos.history.cluster_results import cluster_of, group_by_cluster, prefix_with_cluster
+from meshkit_chaos.history.data_model import PastRun, PastScenario
+from meshkit_chaos.history.rerun_commands import subject_options
+from meshkit_chaos.judge.verdict import VerdictName, worst_verdict
+from meshkit_chaos.slo import Duration
+from meshkit_chaos.text_formatting import format_count, format_list
+
+_FIX_REMEDY: Final = "fix it and test the new build"
+_OVERRIDE_REMEDY: Final = (
+    "accept the result with an override, merge the override{}, and release this commit rather than the merge commit"
+)
+_RERUN_REMEDY: Final = "run it for this build, and import the results"
+
+
+def evaluate_scenario(case: RequiredScenario, evidence: Evidence, policy: Policy) -> Item:
+    """Run all checks on one required scenario and return its decision item."""
+    item = (
+        (_check_failures(case) if case.attributed else None)
+        or _check_missing_result(case)
+        or _check_failures(case)
+        or _check_newest_result(case)
+    )
+    item = (
+        item
+        or _check_age_and_run_count(case)
+        or _check_strictness(case)
+        or _check_untested_variant(case)
+        or _check_each_file(case)
+    )
+    item = item or check_failure_rate(case, policy)
+    if item is None and (lacking := _find_clusters_without_pass(case)):
+        item = _missing_clusters_item(case, lacking)
+        case = replace(case, trail=tuple(group_by_cluster(case.trail).get(next(iter(lacking)), ())))
+    item = item or _check_each_file_per_cluster(case)
+    if item is None:
+        item = apply_nightly_overrides(_check_regression(case, evidence, policy), case)
+    item = with_environment_step(item, case)
+    first_bad, last_good = find_streak_bounds(case, item.code)
+    newest = case.newest
+    return _with_result_details(item, case, newest, first_bad=first_bad, last_good=last_good)
+
+
+def _with_result_details(
+    item: Item, case: RequiredScenario, newest: PastScenario | None, *, first_bad: Sighting | None, last_good: Sighting | None
+) -> Item:
+    """Complete an item with the newest result's details, the failure streak, and notes on invalid or simulated runs."""
+    simulated = any(one.simulated for one in case.own)
+    return structs.replace(
+        item,
+        title=newest.title if newest else next((one.title for one in case.trail), ""),
+        invocation=newest.invocation if newest else "",
+        at=newest.at if newest else None,
+        environment_class=newest.environment_class if newest else "",
+        first_bad=first_bad,
+        last_good=last_good,
+        notes=(*item.notes, *_invalidation_notes(case)),
+        simulated=simulated or item.simulated,
+        sentence=f"{item.sentence}; simulated" if simulated else item.sentence,
+    )
+
+
+def _invalidation_notes(case: RequiredScenario) -> tuple[str, ...]:
+    """Return a note on the build's results that are ignored because runs were marked as invalid, with the reasons."""
+    harmless = [result for result in case.set_aside if result not in case.every]
+    reasons = {run.invalidated: None for result in harmless for run in result.runs if run.invalidated}
+    if not reasons:
+        return ()
+    does = "does" if len(harmless) == 1 else "do"
+    why = "; ".join(reasons)
+    return (f"{format_count(len(harmless), 'result')} of this build {does} not count, because runs were marked invalid: {why}",)
+
+
+def _check_missing_result(case: RequiredScenario) -> Item | None:
+    """Return an item if the build has no result in the required class, or an announced result is missing."""
+    if case.vanished:
+        gone = max(one.at for one in case.vanished)
+        sentence = f"it was scheduled at {minute(gone)}, but the history has no result for it"
+        return make_item(case, "missing", sentence, remedy="import the results of that invocation")
+    if case.own:
+        return None
+    if doubtful := _check_doubtful_pass(case):
+        return doubtful
+    simulated = tuple(one for one in case.other_class if is_simulated_result(one))
+    if simulated and not case.requirement.simulated:
+        return _simulated_only_item(case, simulated)
+    if case.other_class:
+        seen = case.other_class[0].environment_class or "an unknown environment class"
+        wanted = case.requirement.environment_class
+        named = seen.startswith(f"{wanted}-")
+        return _wrong_class_item(case, f"it ran on {seen}; {wanted} is required", lacks_suffix=named)
+    if case.trail:
+        last = case.trail[0]
+        words = ", ".join(f"{key}={value}" for key, value in last.subject.items()) or "another build"
+        words += " in a simulated environment" if last.simulated and not case.requirement.simulated else ""
+        if case.subject.digests or case.subject.members:
+            remedy = f"deploy the binaries that are to be released, {_RERUN_REMEDY}"
+            remedy = f"pass a --digest for every member; or {remedy}" if case.subject.members else remedy
+            remedy += "; for a launcher script, pass the --digest of the program that it starts"
+            sentence = f"the newest result is for other binaries or another build ({words}), from {minute(last.at)}"
+            if deployed := dict.fromkeys(digest[:12] for run in last.runs for digest in run.binaries.values()):
+                sentence += f"; it deployed {format_list(deployed)}"
+            return make_item(case, "other-subject", sentence, remedy=case.branch_remedy or remedy)
+        return _first_run_item(
+            case, "other-subject", f"the newest result is for {words}, from {minute(last.at)}", _RERUN_REMEDY
+        )
+    where = f"it is defined in {case.defined.file}, but " if case.defined is not None else ""
+    remedy = "run it for this build, and import the results"
+    return _first_run_item(case, "missing", f"{where}the history has no result for it", remedy)
+
+
+def _check_doubtful_pass(case: RequiredScenario) -> Item | None:
+    """Return an item if a pass was recorded for the build, but may have tested another build."""
+    if case.misplaced:
+        return _first_run_item(
+            case, "other-subject", case.misplaced, "run it in a checkout of this build, and import the results"
+        )
+    if case.unpinned is None:
+        return None
+    name = case.unpinned.subject["commit"]
+    sentence = f"its pass is stored as commit={name}, and that name may have pointed to another commit then"
+    return _rerun_item(case, "other-subject", sentence)
+
+
+def _wrong_class_item(case: RequiredScenario, sentence: str, *, lacks_suffix: bool) -> Item:
+    """Build the item for a scenario that ran in the wrong environment class.
+
+    ``lacks_suffix``: the policy's class name only lacks the ``-*`` suffix.
+    """
+    wanted = case.requirement.environment_class
+    if lacks_suffix:
+        return make_item(case, "other-class", sentence, remedy=f"write `environment_class: {wanted}-*` in the policy")
+    default = case.defined.environment_class if case.defined is not None else ""
+    if default and fnmatchcase(f"{default}-0", wanted):
+        return _first_run_item(case, "other-class", sentence, _RERUN_REMEDY)
+    build = shlex.join(subject_options(case.subject.pairs))
+    remedy = (
+        f"run it with the --env of an environment whose `class` matches {wanted}, and with {build}; then import the results. "
+        "If the class was only renamed, use a copy of the build's own environment file with the new `class`"
+    )
+    return make_item(case, "other-class", sentence, remedy=remedy)
+
+
+def _first_run_item(case: RequiredScenario, code: ItemCode, sentence: str, remedy: str) -> Item:
+    """Build an item whose remedy is to run the scenario for this build for the first time.
+
+    The build may be older than the scenario, so the command fetches the scenario file first.
+    """
+    if case.branch_remedy:
+        return make_item(case, code, sentence, remedy=case.branch_remedy)
+    commands = [restore_and_run_command(case, name) for name in case.requirement.clusters if was_run_in(case, name)]
+    if new := [name for name in case.requirement.clusters if not was_run_in(case, name)]:
+        remedy = (
+            f"run it for this build in {format_list(new)}, with that cluster's --env and --subject cluster=NAME, and import "
+            "the "
+            "results"
+        )
+        remedy += "; and in the other clusters" if commands else ""
+    item = make_item(
+        case, code, sentence, remedy=remedy, commands=commands if commands or new else [restore_and_run_command(case)]
+    )
+    if case.defined is None or case.trail or case.defined.was:
+        return item
+    return _replace_item(
+        item, notes=(f"if {case.defined.file} is not meant for releases, list only the other files in the policy's `files`",)
+    )
+
+
+def _rerun_item(
+    case: RequiredScenario, code: ItemCode, sentence: str, *, remedy: str = _RERUN_REMEDY, verdict: VerdictName | None = None
+) -> Item:
+    """Build an item whose remedy includes the command that runs the scenario again."""
+    return make_item(case, code, sentence, remedy=remedy, commands=[rerun_command(case)], verdict=verdict)
+
+
+def _simulated_only_item(case: RequiredScenario, simulated: tuple[PastScenario, ...]) -> Item:
+    """Build the item for a scenario that ran only in a simulated environment.
+
+    A note gives the simulated outcome, so that users who try out a policy can see what it would do.
+    """
+    accepting = replace(case, requirement=structs.replace(case.requirement, simulated=True), own=simulated)
+    problem = (
+        _check_failures(accepting)
+        or _check_newest_result(accepting)
+        or _check_age_and_run_count(accepting)
+        or _check_strictness(accepting)
+    )
+    note = f"the simulated result: {problem.code}, {problem.sentence}" if problem is not None else "the simulated run passed"
+    item = make_item(
+        case,
+        "other-class",
+        "it ran only in a simulated environment, which is no evidence about a real build",
+        remedy="run it in a real environment; or, to try the gate out, set `simulated: accepted` in the policy",
+    )
+    return _replace_item(item, notes=(note,), simulated=True)
+
+
+def _check_failures(case: RequiredScenario) -> Item | None:
+    """Return an item if the build has a failure, however old, that no override accepts."""
+    attributed = ((one.result, f"{one.why}: ") for one in case.attributed)
+    for result, why in (*((one, "") for one in case.own), *attributed):
+        bad = [
+            name
+            for name in case.counted_objectives(result)
+            if result.objectives.get(name) == "fail" and name not in case.waivers
+        ]
+        scenario_failed = result.verdict == "fail" and not case.requirement.objectives and not is_failure_accepted(case, result)
+        if bad or scenario_failed:
+            sentence = prefix_with_cluster(result, f"{why}{_describe_failure(result, bad)}")
+            others = {cluster_of(one) for one in case.every if one.verdict == "fail"} - {"", cluster_of(result)}
+            sentence += f"; it also failed in {format_list(sorted(others))}" if others else ""
+            if bad and (
+                undecided := _find_unmeasured_result(case, bad) or _find_interrupted_result(case) or _find_stale_result(case)
+            ):
+                needs = "a recent result" if undecided is _find_stale_result(case) else "a complete run"
+                remedy = f"{_FIX_REMEDY}; or, because an override needs {needs}, first {_RERUN_REMEDY}"
+                command = rerun_command(replace(case, own=(undecided,)))
+                return make_item(case, "failed", sentence, remedy=remedy, commands=[command], verdict="fail")
+            commands = _override_commands_for_failures(case) if bad else []
+            remedy = (
+                f"{_FIX_REMEDY}, or {_OVERRIDE_REMEDY.format(case.merge_into and f' into {case.merge_into}')}"
+                if commands
+                else _FIX_REMEDY
+            )
+            return make_item(case, "failed", sentence, remedy=remedy, commands=commands, verdict="fail")
+    return None
+
+
+def _find_unmeasured_result(case: RequiredScenario, objectives: list[str]) -> PastScenario | None:
+    """Return an undecided result that measured nothing that an override could accept, if there is one."""
+    undecided = (one for one in case.every if one.verdict not in ("pass", "fail"))
+    runs = (
+        (one, run)
+        for one in undecided
+        for name in objectives
+        for run, seen in find_runs_to_accept((one,), name)
+        if not has_late_measurement(run, seen)
+    )
+    return next((one for one, _ in runs), None)
+
+
+def _find_interrupted_result(case: RequiredScenario) -> PastScenario | None:
+    """Return a result whose options to reuse, if a failed run was interrupted and the scenario has not run since."""
+    waiting = (one for one in case.every if any(run.verdict == "fail" and not case.can_accept(run) for run in one.runs))
+    found = next(waiting, None)
+    return found if found is None or found in case.own else case.newest
+
+
+def _find_stale_result(case: RequiredScenario) -> PastScenario | None:
+    """Return the newest result if it is stale.
+
+    The run that replaces it may take longer than an override written now would accept.
+    """
+    newest = case.newest
+    return newest if newest is not None and case.now - newest.at > case.requirement.fresh.ns else None
+
+
+def _override_commands_for_failures(case: RequiredScenario) -> list[str]:
+    """Return override commands for every objective that the build failed, so that one round of approvals is enough."""
+    failed = (name for one in case.every for name in case.counted_objectives(one) if one.objectives.get(name) == "fail")
+    return override_commands(case, [name for name in dict.fromkeys(failed) if name not in case.waivers])
+
+
+def _describe_failure(result: PastScenario, objectives: Iterable[str]) -> str:
+    """Describe the failed objectives of a result, quoting the slowest failed run."""
+    names = list(objectives)
+    for name in names:
+        found = (find_objective(run, name) for run in result.runs)
+        if failed := [one for one in found if one is not None and one.verdict == "fail" and one.sentence]:
+            slowest = max(failed, key=lambda one: (one.hi is None, one.hi or one.lo or 0))
+            others = [other for other in names if other != name]
+            return f"{name}: {slowest.sentence}" + (f"; {', '.join(others)} also failed" if others else "")
+    return result.sentence or "it failed"
+
+
+def _check_newest_result(case: RequiredScenario) -> Item | None:
+    """Return an item if the newest result is no pass: it lacks an objective, is undecided, or has no runs."""
+    result = case.newest
+    if result is None or meets_requirement(case, result):
+        return None
+    if result.runs and result.at > case.now + CLOCK_TOLERANCE.ns:
+        return _future_result_item(case, result)
+    if not result.runs:
+        code: ItemCode = "not-run" if result.verdict == "not-run" else "missing"
+        sentence = result.sentence or "it left no result"
+        if BUILD_FAILED in sentence:
+            return make_item(case, code, sentence, remedy="fix the build, and test the commit that fixes it", verdict="not-run")
+        remedy = f"fix the cause, {_RERUN_REMEDY}" if code == "not-run" else _RERUN_REMEDY
+        return _rerun_item(case, code, sentence, remedy=remedy, verdict=result.verdict)
+    lacking = [name for name in case.requirement.objectives if name not in result.objectives]
+    if lacking:
+        sentence = f"it has no objective {format_list(lacking)} that counts towards its verdict"
+        if case.defined is not None and {one.id for one in case.defined.scenario.objectives}.issuperset(lacking):
+            command = restore_and_run_command(replace(case, scenario=case.defined.scenario.id))
+            remedy = "test this build again with the current version of the scenario"
+            return make_item(case, "no-objective", sentence, remedy=remedy, commands=[command])
+        remedy = "add that objective to the scenario on the build's branch, keeping the others, and test the new build"
+        return make_item(case, "no-objective", sentence, remedy=f"{remedy}; or correct the policy")
+    if result.environment != "clean" and result.verdict == "pass":
+        sentence = f"the environment was left {result.environment}"
+        return _rerun_item(case, "inconclusive", sentence, verdict="inconclusive")
+    verdict = worst_verdict([result.objectives[name] for name in case.counted_objectives(result)] or [result.verdict])
+    verdict = verdict if verdict != "pass" else result.verdict
+    verdict = "inconclusive" if verdict in ("pass", "fail") else verdict
+    codes: dict[VerdictName, ItemCode] = {"invalid": "invalid", "not-run": "not-run"}
+    return _rerun_item(case, codes.get(verdict, "inconclusive"), result.sentence or verdict, verdict=verdict)
+
+
+def _check_age_and_run_count(case: RequiredScenario) -> Item | None:
+    """Return an item if the newest pass is too old, or too few recent runs passed."""
+    result = case.newest
+    assert result is not None
+    limit = case.requirement.fresh
+    if not _is_fresh(case, result):
+        if result.at > case.now:
+            return _future_result_item(case, result)
+        age = Duration((case.now - result.at) // 10**9 * 10**9)
+        whole_pass = passed_without_override(case, result)
+        what = f"it passed {age} ago" if whole_pass else f"an override accepts its result, but that result is {age} old"
+        sentence = f"{what}; at most {limit} is allowed"
+        return _rerun_item(case, "stale", sentence, verdict="pass" if whole_pass else result.verdict)
+    fresh = [one for one in case.current_results if _is_fresh(case, one) and meets_requirement(case, one)]
+    weaker = frozenset() if _check_strictness(case) else case.weaker  # that check comes next, and explains more
+    counting = [one for one in fresh if one.invocation not in weaker]
+    passed = sum(_counts_as_passed(case, run) for one in counting for run in one.runs)
+    if passed < case.requirement.runs:
+        accepted = f" or {'was' if passed == 1 else 'were'} accepted" if case.waivers else ""
+        sentence = f"{format_count(passed, 'run')} passed{accepted}; {case.requirement.runs} are required"
+        sentence += "; earlier runs were less strict, and do not count" if len(counting) < len(fresh) else ""
+        command = rerun_command(case, runs=case.requirement.runs - passed)
+        remedy = "run it more times for this build"
+        return make_item(case, "too-few-runs", sentence, remedy=remedy, commands=[command], verdict="pass")
+    return None
+
+
+def _check_untested_variant(case: RequiredScenario) -> Item | None:
+    """Return an item if another file has a different scenario with the same id, which did not run.
+
+    A glob, a tag or a module selects both scenarios.
+    """
+    if len(case.variants) < 2 or case.scenario in explicit_scenarios(case.requirement):
+        return None
+    if not all(one.context.settings for one in case.own if one.runs):  # an earlier version did not index the file
+        return None
+    passed = [result for result in case.own if meets_requirement(case, result)]
+    ran = [(one, result.context) for one in case.variants for result in passed if one.produced(result)]
+
+    def is_covered(wanted: DefinedScenario) -> bool:
+        """Return whether a passing run was at least as strict as this version of the scenario."""
+        others = {one.environment for one in case.variants} - {wanted.environment}
+        alike = (one for one, context in ran if (context.environment or one.environment) not in others)
+        return any(not find_relaxations(wanted.scenario, one.scenario) for one in alike)
+
+    real = [one for one in case.other_class if not is_simulated_result(one) or case.requirement.simulated]
+    of_other_class = group_by_file([one for one in real if "--env" not in one.context.options], case.variants)
+    lacking = next((one for one in case.variants if passed and not is_covered(one) and one.file not in of_other_class), None)
+    if lacking is None:
+        return None
+    sentence = f"{lacking.file} has a different scenario or environment with this id, which did not run"
+    remedy = "list only the other files in the policy's `files`; or run it for this build, and import the results"
+    return make_item(
+        case,
+        "missing",
+        sentence,
+        remedy=remedy,
+        commands=[restore_and_run_command(replace(case, scenario=lacking.scenario.id, defined=lacking))],
+    )
+
+
+def _check_each_file(case: RequiredScenario) -> Item | None:
+    """Return an item if any of the files that share the scenario's id has a stale or undecided result.
+
+    A pass from one file does not make up for another file.
+    """
+    if case.scenario in explicit_scenarios(case.requirement):
+        return None
+    variants = {one.file: one for one in case.variants}
+    for file, results in group_by_file(case.own, case.variants).items():
+        file_case = replace(case, own=results, defined=variants[file])
+        if item := _check_newest_result(file_case) or _check_age_and_run_count(file_case):
+            return _replace_item(item, sentence=f"{file}: {item.sentence}")
+    return None
+
+
+def _check_each_file_per_cluster(case: RequiredScenario) -> Item | None:
+    """Return an item if a required cluster did not pass the scenario of each file that has its id.
+
+    Clusters that each have a file of their own are exempt from the other files.
+    """
+    if case.scenario in explicit_scenarios(case.requirement):
+        return None
+    variants = {one.file: one for one in case.variants}
+    for file, results in group_by_file(case.own, case.variants).items():
+        for cluster in case.requirement.clusters:
+            in_cluster = [one for one in case.own if cluster_of(one) == cluster]
+            ran = [variants[name] for name in group_by_file(in_cluster, case.variants)]
+            own = tuple(one for one in results if cluster_of(one) == cluster)
+            of_file = replace(case, own=own, defined=variants[file])
+            if own and (item := _check_newest_result(of_file) or _check_age_and_run_count(of_file)):
+                return _replace_item(item, sentence=f"cluster {cluster}: {file}: {item.sentence}")
+            alike = [one for one in ran if one.environment == variants[file].environment]
+            if alike and all(find_relaxations(variants[file].scenario, one.scenario) for one in alike):
+                sentence = f"cluster {cluster}: {file} has a different scenario with this id, which did not run there"
+                command = restore_and_run_command(replace(case, defined=variants[file]), cluster)
+                return make_item(case, "missing", sentence, remedy="run it there, and import the results", commands=[command])
+    return None
+
+
+def _find_clusters_without_pass(case: RequiredScenario) -> dict[str, Item]:
+    """Return an item for each required cluster that has no sufficient pass.
+
+    A pass in one cluster does not make up for another cluster whose job never finished or was inconclusive.
+    """
+    lacking: dict[str, Item] = {}
+    own = group_by_cluster(case.own)
+    for cluster in case.requirement.clusters:
+        cluster_case = replace(case, own=tuple(own.get(cluster, ())))
+        if not cluster_case.own:
+            commands = [restore_and_run_command(case, cluster)] if was_run_in(case, cluster) else []
+            sentence = "; ".join(filter(None, ("no result for this build", case.misplaced)))
+            lacking[cluster] = _replace_item(make_item(case, "missing", sentence), commands=tuple(commands))
+        elif item := _check_newest_result(cluster_case) or _check_age_and_run_count(cluster_case):
+            lacking[cluster] = item
+    return lacking
+
+
+def _missing_clusters_item(case: RequiredScenario, lacking: dict[str, Item]) -> Item:
+    """Combine the items of the clusters without a pass into one item."""
+    first, *others = lacking
+    more = f"; no pass from {format_list(others)} either" if others else ""
+    unnamed = sorted(set(map(cluster_of, case.own)) - {"", *case.requirement.clusters})
+    misspelt = f"; not in the requirement: {format_list(unnamed)}" if unnamed else ""
+    wanted = case.requirement.environment_class
+    where = f"there, in an environment whose `class` matches {wanted}" if wanted else "there"
+    options = "" if lacking[first].commands else f", with that cluster's --env and --subject cluster={first}"
+    remedy = f"run it for this build {where}{options}, and import the results{misspelt}"
+    remedy = lacking[first].remedy or ": ".join((remedy, *lacking[first].commands))
+    return structs.replace(lacking[first], sentence=f"cluster {first}: {lacking[first].sentence}{more}", remedy=remedy)
+
+
+def _future_result_item(case: RequiredScenario, result: PastScenario) -> Item:
+    """Build the item for a result that is dated in the future.
+
+    Such a result stays the newest until its time arrives, however often the scenario runs, so it must be marked as invalid.
+    """
+    runs = [run.run for run in result.runs if not run.invalidated]
+    marks = [f"meshkit-chaos history invalidate {run} --reason 'the clock was ahead'" for run in runs]
+    remedy = "correct the clock of the machine that ran it, run it again there, and mark this result as invalid"
+    sentence = (
+        f"its result is dated {minute(result.at)}, which is in the future: the runner's clock was ahead, or this machine's "
+        "is behind"
+    )
+    return make_item(case, "stale", sentence, remedy=remedy, commands=marks)
+
+
+def _check_strictness(case: RequiredScenario) -> Item | None:
+    """Return an item if the build passed a less strict scenario than the protected branch defines.
+
+    An override can accept a time beyond the protected branch's limit, like any other time.
+    """
+    accepted = {*case.waivers, *case.standby}
+    relaxations = case.relaxed.easings if case.relaxed is not None else ()
+    if case.relaxed is None or all(one.objective in accepted for one in relaxations):
+        return None
+    how = "; ".join(one.sentence for one in relaxations)
+    sentence = f"{describe_pass(case)}, but the scenario is less strict than {case.relaxed.than}: {how}"
+    late = [one.objective for one in relaxations if one.objective and one.objective not in accepted]
+    commands = [time_override_command(case, name) for name in dict.fromkeys(late)]
+    commands = commands if len(late) == len(relaxations) else []
+    accept = f"; or accept the measured time with an override: {'; and '.join(commands)}" if commands else ""
+    missed = any(one.missed for one in relaxations)
+    rerun = (
+        [] if missed or case.defined is None else [restore_and_run_command(replace(case, scenario=case.defined.scenario.id))]
+    )
+    again = _FIX_REMEDY if missed else ": ".join(["test this build again with the scenario as it is defined there", *rerun])
+    remedy = f"{again}; or, if the less strict version is intended, merge it there first{accept}"
+    item = make_item(case, "no-objective", sentence, remedy=remedy, verdict="pass")
+    return _replace_item(item, eased=tuple(one.sentence for one in relaxations), commands=(*rerun, *commands))
+
+
+def _is_fresh(case: RequiredScenario, result: PastScenario) -> bool:
+    """Return whether a result is recent enough for the requirement, and not dated in the future."""
+    return -CLOCK_TOLERANCE.ns <= case.now - result.at <= case.requirement.fresh.ns
+
+
+def _counts_as_passed(case: RequiredScenario, run: PastRun) -> bool:
+    """Return whether a run completed, and each required objective passed or is accepted by an override."""
+    if not completed_cleanly(run):
+        return False
+    names = case.requirement.objectives or tuple(one.name for one in run.objectives if not one.informational)
+    seen = [find_objective(run, name) for name in names]
+    accepted = {*case.waivers} if run.verdict != "invalid" else set()
+    return bool(seen) and all(one is not None and (one.verdict == "pass" or one.name in accepted) for one in seen)
+
+
+def _check_regression(case: RequiredScenario, evidence: Evidence, policy: Policy) -> Item:
+    """Return the item for a scenario that met its limits, after any required comparison with earlier releases."""
+    result = case.newest
+    assert result is not None
+    used = [name for name in case.counted_objectives(result) if name in case.waivers]
+    base = _passing_item(case, result, used)
+    if case.relaxed is not None:
+        base = _waive_raised_limits(base, case, case.relaxed)
+    rules = policy.regression
+    if not case.requirement.regression or rules is None:
+        return base
+    undecided = [one for one in case.own if one not in case.current_results or not meets_requirement(case, one)]
+    if undecided:
+        sentence = f"its result of {minute(undecided[0].at)} neither passed nor failed, and a comparison must use every result"
+        return make_item(case, "inconclusive", sentence, remedy="mark that result as invalid with `history invalidate`")
+    earlier = [one for one in evidence.baseline.get(case.scenario, ()) if in_required_class(case.requirement, one)]
+    in_full = replace(case, own=case.without_weaker_runs(case.own))
+    found = {name: compare_objective(in_full, name, earlier, rules) for name in case.counted_objectives(result)}
+    return _apply_comparisons(base, case, policy, found=found)
+
+
+def _waive_raised_limits(base: Item, case: RequiredScenario, relaxed: RelaxedScenario) -> Item:
+    """Mark an item as waived, because overrides accept times that exceed the protected branch's limits."""
+    fresh = [entry for name, entry in case.standby.items() if any(one.objective == name for one in relaxed.easings)]
+    accepted_by = "; ".join(f"{entry.objective} {entry.accept}, by {entry.approver}" for entry in fresh)
+    sentence = f"over its limit {relaxed.than}, but accepted by override: {accepted_by}" if fresh else base.sentence
+    return _replace_item(base, code="waived", sentence=sentence, overrides=(*base.overrides, *(entry.id for entry in fresh)))
+
+
+def _passing_item(case: RequiredScenario, result: PastScenario, waived: list[str]) -> Item:
+    """Build the item for a scenario that passed, or whose ``waived`` objectives are accepted by overrides."""
+    flaky = ("flaky: some of its runs failed, but few enough for its `repeats` setting",) if result.flaky else ()
+    if waived:
+        accepted = "; ".join(f"{name} {case.waivers[name].accept}, by {case.waivers[name].approver}" for name in waived)
+        item = make_item(case, "waived", f"accepted by override: {accepted}", verdict=result.verdict)
+    elif (clusters := len(case.requirement.clusters)) > 1:
+        item = make_item(case, "passed", f"it passed in each of {clusters} clusters", verdict="pass")
+    else:
+        item = make_item(case, "passed", result.sentence or "it passed", verdict="pass")
+    return _replace_item(item, overrides=tuple(case.waivers[name].id for name in waived), notes=flaky)
+
+
+def _apply_comparisons(base: Item, case: RequiredScenario, policy: Policy, *, found: dict[str, ComparedObjective]) -> Item:
+    """Update a passing item with the release comparisons: a regression, a waiver, a missing baseline or a note."""
+    assert policy.regression is not None
+    comparisons = tuple(one for detail in found.values() for one in detail.comparisons)
+    accepted = {
+        one.objective: entry for one in comparisons if one.worse and (entry := _find_accepting_override(case, one)) is not None
+    }
+    worse = [one for one in comparisons if one.worse and _find_accepting_override(case, one) is None]
+    if worse:
+        first = min(worse, key=lambda one: one.p)
+        sentence = f"{first.objective} is worse than in {first.release}: {first.sentence} (p = {first.p:.2g})"
+        remedy = "fix it and test the new build, or accept the time with an override"
+        slower = dict.fromkeys(one.objective for one in worse if one.kind == "time")
+        commands = tuple(time_override_command(case, name) for name in slower)
+        remedy += f": {'; and '.join(commands)}" if commands else ""
+        return _replace_item(
+            base, code="regression", sentence=sentence, remedy=remedy, commands=commands, comparisons=comparisons
+        )
+    if fresh := [entry for name, entry in accepted.items() if name in case.standby]:
+        ids = (*base.overrides, *(entry.id for entry in fresh))
+        detail = "; ".join(f"{entry.objective} {entry.accept}, by {entry.approver}" for entry in fresh)
+        base = _replace_item(base, code="waived", sentence=f"slower than before, accepted by override: {detail}", overrides=ids)
+    uncompared = [name for name, detail in found.items() if detail.lacks]
+    if uncompared:
+        why = f"there are too few earlier runs to compare {format_list(uncompared)} with: {found[uncompared[0]].lacks}"
+        if policy.regression.until_baseline == "closed":
+            remedy = (
+                "wait for more runs of earlier builds; or merge `until_baseline: absolute-only` into the policy's `regression`"
+            )
+            return _replace_item(base, code="no-baseline", sentence=why, remedy=remedy, comparisons=comparisons)
+        return _replace_item(base, notes=(*base.notes, f"{why}; only its own limits were checked"), comparisons=comparisons)
+    if pooled := dict.fromkeys(cluster for detail in found.values() for cluster in detail.pooled):
+        note = f"compared only together with other clusters, because each has too few runs: {format_list(pooled)}"
+        base = _replace_item(base, notes=(*base.notes, note))
+    return _replace_item(base, comparisons=comparisons)
+
+
+def _find_accepting_override(case: RequiredScenario, comparison: Comparison) -> Override | None:
+    """Return the override that accepts a regression, if any.
+
+    An accepted time covers a slowdown, and an accepted number of failed runs covers a higher failure rate.
+    """
+    entry = case.waivers.get(comparison.objective) or case.standby.get(comparison.objective)
+    fits = entry is not None and (entry.accept.within is not None) == (comparison.kind == "time")
+    return entry if fits else None
+
+
+def _replace_item(item: Item, **changes: object) -> Item:
+    return structs.replace(item, **changes)

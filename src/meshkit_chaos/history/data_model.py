@@ -1,0 +1,323 @@
+"""The frozen values that describe past invocations, results and runs, and the interfaces for querying them.
+
+The gate, the dashboard and the notifications read these values, never the tables. Times are nanoseconds since the epoch, and
+durations are nanoseconds. Structs with only strings and numbers are hidden from the garbage collector (``gc=False``), because a
+server holds tens of thousands of them and each scan would be a pause.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from itertools import pairwise
+from typing import Final, Protocol
+
+from msgspec import Struct, structs
+
+from meshkit_chaos.journal.binary_facts import BinaryFacts, is_simulated
+from meshkit_chaos.judge.verdict import EnvironmentName, OutcomeName, VerdictName
+from meshkit_chaos.scenario.environment import EnvironmentDescription
+from meshkit_chaos.scenario.model import Scenario
+
+DEFAULT_FILE: Final = "chaos-scenarios.yaml"
+
+
+class PastObjective(Struct, frozen=True, kw_only=True, gc=False):
+    """The outcome of one objective in one stored run.
+
+    ``verdict`` takes the run's broken assumptions, outcome and environment into account. ``lo`` and ``hi`` are the measured
+    time as an interval, with its ``limit`` and ``resolution``. If only ``hi`` is None, the time is right-censored: more than
+    ``lo``. If ``lo`` is None, no time was measured.
+    """
+
+    name: str
+    verdict: VerdictName
+    sentence: str
+    indicator: str = ""
+    informational: bool = False
+    lo: int | None = None
+    hi: int | None = None
+    limit: int | None = None
+    resolution: int | None = None
+
+
+class PastRun(Struct, frozen=True, kw_only=True):
+    """One stored execution of one scenario.
+
+    ``journal_digest`` verifies that the ULID ``run`` still refers to the same bytes. ``binaries``: the SHA-256 by member, as
+    read at deployment. ``executables``: facts about the binaries that the environment declares, each once, by name. ``faults``:
+    the kinds that took effect. ``invalidated``: the reason if a user marked the run as invalid. ``moment`` and ``spread``: the
+    injection offset and window in ns; None if the injection came right after the baseline, or is unknown.
+    """
+
+    run: str
+    number: int
+    verdict: VerdictName
+    outcome: OutcomeName
+    environment: EnvironmentName
+    started: int
+    ended: int
+    environment_class: str
+    plan_digest: str
+    journal_digest: str
+    seed: int
+    tool: str
+    binaries: dict[str, str] = {}
+    executables: tuple[BinaryFacts, ...] = ()
+    faults: tuple[str, ...] = ()
+    objectives: tuple[PastObjective, ...] = ()
+    invalidated: str = ""
+    moment: int | None = None
+    spread: int | None = None
+
+    @property
+    def simulated(self) -> bool:
+        """Whether the run's members were simulated, according to the digests of its binaries."""
+        return is_simulated(self.binaries)
+
+
+class RunContext(Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """The options with which a scenario was started. All fields are empty if an earlier version indexed the result.
+
+    ``options``: the options of ``run`` that a repetition needs. ``built_from``: the environment file, if the run used a native
+    build of it. ``settings``: a digest of the plan without the binaries under test. ``ci_run``: the CI run's URL. ``shard``:
+    the value of ``--shard``.
+    """
+
+    options: tuple[str, ...] = ()
+    built_from: str = ""
+    settings: str = ""
+    ci_run: str = ""
+    shard: str = ""
+
+    @property
+    def file(self) -> str:
+        """The scenario file: the value of ``--file``, or the default name."""
+        return self.options[1] if self.options[:1] == ("--file",) else DEFAULT_FILE
+
+    @property
+    def environment(self) -> str:
+        """The value of ``--env``, or empty."""
+        return dict(pairwise(self.options)).get("--env", "").removeprefix("./")
+
+    def without_var_values(self) -> RunContext:
+        """Return the context with each ``--var`` value replaced by a placeholder, for use with another build.
+
+        A variable may name the binary under test, so the user must fill in its value.
+        """
+        pairs = zip(("", *self.options), self.options, strict=False)
+        options = (f"{word.partition('=')[0]}=…" if before == "--var" else word for before, word in pairs)
+        return structs.replace(self, options=tuple(options))
+
+    def without_environment(self) -> RunContext:
+        """Return the context without its ``--env`` option."""
+        pairs = zip(("", *self.options), self.options, strict=False)
+        return structs.replace(self, options=tuple(word for before, word in pairs if "--env" not in (before, word)))
+
+    def with_paths(self, moved: dict[str, str]) -> RunContext:
+        """Return the context with its environment file paths replaced according to ``moved``."""
+        pairs = zip(("", *self.options), self.options, strict=False)
+        options = tuple(moved.get(word.removeprefix("./"), word) if before == "--env" else word for before, word in pairs)
+        return structs.replace(self, options=options, built_from=moved.get(self.built_from, self.built_from))
+
+    def with_file(self, file: str) -> RunContext:
+        """Return the context with another scenario file. ``--file`` always comes first."""
+        rest = self.options[2:] if self.options[:1] == ("--file",) else self.options
+        return structs.replace(self, options=rest if file == DEFAULT_FILE else ("--file", file, *rest))
+
+
+class PastScenario(Struct, frozen=True, kw_only=True):
+    """The stored result of one scenario in one invocation, combined from its runs. Gate requirements apply to these.
+
+    ``runs`` is empty if the scenario was announced but left no result, or was rejected; ``sentence`` explains which. ``flaky``:
+    a pass that contains failures. ``environment_class`` is empty if no run recorded one. ``was``: the id that the scenario had
+    before a rename, under which its earlier results are stored; otherwise empty.
+    """
+
+    invocation: str
+    scenario: str
+    title: str
+    verdict: VerdictName
+    sentence: str
+    at: int
+    subject: dict[str, str]
+    environment: EnvironmentName
+    environment_class: str
+    flaky: bool = False
+    severity: str = "medium"
+    owner: str = ""
+    modules: tuple[str, ...] = ()
+    tags: tuple[str, ...] = ()
+    objectives: dict[str, VerdictName] = {}
+    runs: tuple[PastRun, ...] = ()
+    was: str = ""
+    context: RunContext = RunContext()
+
+    @property
+    def counts(self) -> bool:
+        """Whether the result counts as evidence, because none of its runs was marked as invalid."""
+        return not any(run.invalidated for run in self.runs)
+
+    @property
+    def simulated(self) -> bool:
+        """Whether any run was simulated, which makes the result no evidence about a real build."""
+        return any(run.simulated for run in self.runs)
+
+    @property
+    def watched(self) -> bool:
+        """Whether the runs only observed the system: no fault took effect, and no time since a fault was measured.
+
+        The oldest results do not list their faults, but a measured time shows that they had one.
+        """
+        timed = any(objective.lo is not None for run in self.runs for objective in run.objectives)
+        return bool(self.runs) and not timed and not any(run.faults for run in self.runs)
+
+
+class PastInvocation(Struct, frozen=True, kw_only=True):
+    """One stored ``meshkit-chaos run`` command: its time, its build, its verdict and the scenarios that it announced."""
+
+    invocation: str
+    at: int
+    subject: dict[str, str]
+    verdict: VerdictName
+    environment: EnvironmentName
+    sentence: str
+    tool: str
+    file_digest: str
+    announced: tuple[str, ...]
+
+
+class ResultOutline(Struct, frozen=True, kw_only=True):
+    """The few fields of a result that the retention rules need."""
+
+    invocation: str
+    scenario: str
+    environment_class: str
+    verdict: VerdictName
+    counts: bool
+
+
+class ResultCell(Struct, frozen=True, kw_only=True, gc=False):
+    """A summary of one result, as one cell of an overview table.
+
+    ``counts``: no run was marked as invalid. ``slowest``: the objective whose time was closest to its limit, or furthest over
+    it, among the evaluated objectives and runs that share the result's verdict. ``lo``, ``hi`` and ``limit`` belong to that
+    objective; if only ``hi`` is None, the time is more than ``lo``. ``runs``: the number of runs. ``simulated``: the system was
+    simulated. ``window``: the widest injection window, in ns. ``watched``: no fault took effect.
+    """
+
+    invocation: str
+    scenario: str
+    at: int
+    verdict: VerdictName
+    environment: EnvironmentName
+    environment_class: str
+    flaky: bool
+    counts: bool
+    simulated: bool = False
+    watched: bool = False
+    runs: int = 0
+    window: int = 0
+    slowest: str = ""
+    lo: int | None = None
+    hi: int | None = None
+    limit: int | None = None
+
+
+class DeployedExecutable(Struct, frozen=True, kw_only=True):
+    """One executable that one invocation deployed. ``kind`` is the class of binary, detected from its bytes."""
+
+    invocation: str
+    at: int
+    subject: dict[str, str]
+    name: str
+    digest: str
+    size: int
+    kind: str
+
+
+class RecordedScenarios(Struct, frozen=True, kw_only=True):
+    """The scenarios and environments, by scenario id, as one invocation ran them.
+
+    ``file``: the scenario file as named on the command line. ``whole``: the invocation selected every scenario, so the file had
+    no others. ``default_environment``: it ran without ``--env``, in the environment that the file named.
+    """
+
+    file: str
+    scenarios: dict[str, Scenario]
+    environments: dict[str, EnvironmentDescription] = {}
+    whole: bool = False
+    default_environment: bool = False
+
+
+class ResultQuery(Struct, frozen=True, kw_only=True):
+    """A filter for scenario results. All conditions must hold, and an empty or None condition matches everything.
+
+    ``subject``: labels that the result's subject must have. ``since`` (inclusive) and ``before`` (exclusive) limit ``at``.
+    ``newest``: the maximum number of newest results per scenario. Results that were marked as invalid are left out unless
+    ``invalidated`` is set.
+    """
+
+    scenarios: tuple[str, ...] = ()
+    environment_class: str = ""
+    subject: dict[str, str] = {}
+    verdicts: tuple[VerdictName, ...] = ()
+    since: int | None = None
+    before: int | None = None
+    newest: int | None = None
+    invalidated: bool = False
+
+
+InvocationResults = tuple[PastInvocation, tuple[PastScenario, ...]]
+"""An invocation with its results."""
+
+
+class HistoryReader(Protocol):
+    """The read-only interface for querying a history's results and invocations."""
+
+    def results(self, query: ResultQuery) -> tuple[PastScenario, ...]:
+        """Return the results that match a query, newest first, with their runs and objectives."""
+        ...
+
+    def known(self) -> tuple[PastScenario, ...]:
+        """Return the newest result of every scenario, without runs, for its title, modules, tags and severity."""
+        ...
+
+    def invocations(self, *, since: int | None = None, before: int | None = None) -> tuple[PastInvocation, ...]:
+        """Return the invocations that started in a time range, newest first."""
+        ...
+
+    def pruned_failures(self) -> tuple[PastScenario, ...]:
+        """Return the failed results whose evidence was pruned, newest first."""
+        ...
+
+
+class OverviewReader(HistoryReader, Protocol):
+    """A history reader with additional lightweight queries for pages that show many runs."""
+
+    def newest(self, count: int, *, before: int | None = None) -> tuple[PastInvocation, ...]:
+        """Return at most ``count`` invocations, newest first."""
+        ...
+
+    def invocation_times(self) -> tuple[int, ...]:
+        """Return the start time of every invocation in ns, newest first."""
+        ...
+
+    def cells(self, invocations: Sequence[str]) -> tuple[ResultCell, ...]:
+        """Return a table cell for every result of these invocations, in no particular order."""
+        ...
+
+    def executables(self, invocations: Sequence[str]) -> tuple[DeployedExecutable, ...]:
+        """Return each executable that these invocations deployed, once per invocation, newest first."""
+        ...
+
+    def results_without_runs(self, invocation: str) -> tuple[PastScenario, ...]:
+        """Return an invocation's results without their runs, in announced order. Empty for an unknown invocation."""
+        ...
+
+    def invocation(self, name: str) -> InvocationResults | None:
+        """Return one invocation with all its results, or None if it is unknown."""
+        ...
+
+    def invocation_of_run(self, run: str) -> str | None:
+        """Return the id of the invocation that a run belongs to, or None if the run is unknown."""
+        ...

@@ -1,0 +1,183 @@
+"""Bundles: reproducible archives that each contain the evidence of one invocation.
+
+A bundle is named ``runs/2026/11/<invocation>-<digest>.tar.gz``. The digest is that of the uncompressed tar, so it does not
+depend on the compressor. Bundles are untrusted input. Before anything reaches the disk, reading raises HistoryProblem for
+whatever ``pack_bundle`` cannot have written: a wrong name, a link, an unexpected path, a duplicate or a decompression bomb.
+"""
+
+from __future__ import annotations
+
+import gzip
+import io
+import os
+import re
+import tarfile
+import zlib
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Final
+
+from meshkit_chaos.clock import iso
+from meshkit_chaos.errors import HistoryProblem
+from meshkit_chaos.history.evidence_files import Evidence, digest, is_evidence
+
+MAX_EVIDENCE_BYTES: Final = 128 * 2**20
+"""The size limit for the evidence of one invocation. A nightly run of twenty scenarios has a few MB."""
+MAX_FILES: Final = 100_000
+_CROCKFORD: Final = "0123456789ABCDEFGHJKMNPQRSTVWXYZ"
+_ULID: Final = r"[0-9A-HJKMNP-TV-Z]{26}"
+_NAME: Final = re.compile(rf"runs/[0-9]{{4}}/[0-9]{{2}}/({_ULID})-([0-9a-f]{{16}})\.tar\.gz")
+_FOLDER: Final = re.compile(r"runs(?:/[^/]+){0,3}")
+_CHUNK: Final = 2**20
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class BundleName:
+    """The parts of a bundle's file name: the invocation id and the digest."""
+
+    name: str
+    invocation: str
+    digest: str
+
+    @property
+    def started_ms(self) -> int:
+        """The start of the invocation in ms since the epoch, from the first 48 bits of its ULID."""
+        ms = 0
+        for letter in self.invocation[:10]:
+            ms = ms << 5 | _CROCKFORD.index(letter)
+        return ms
+
+
+def parse_bundle_name(name: str) -> BundleName | None:
+    """Parse a bundle's file name, or return None if it is not one."""
+    found = _NAME.fullmatch(name)
+    return BundleName(name=name, invocation=found[1], digest=found[2]) if found else None
+
+
+def is_ulid(text: str) -> bool:
+    """Return whether a text is a ULID, the format of invocation and run ids."""
+    return re.fullmatch(_ULID, text) is not None
+
+
+def collect_evidence(out: Path) -> dict[str, bytes]:
+    """Read the evidence files in a results directory, without following links. Raises HistoryProblem."""
+    evidence: dict[str, bytes] = {}
+    total = 0
+    for name, path in _regular_files(out):
+        if is_evidence(name):
+            try:
+                evidence[name] = path.read_bytes()
+            except OSError as error:
+                raise HistoryProblem(f"{path} cannot be read: {error.strerror}", hint="check its permissions") from error
+            total += len(evidence[name])
+            _check_size_limits(total, len(evidence), str(out))
+    return evidence
+
+
+def _regular_files(folder: Path, prefix: str = "") -> Iterator[tuple[str, Path]]:
+    """Yield the relative name and path of each regular file in the directories that can hold evidence."""
+    try:
+        entries = sorted(os.scandir(folder), key=lambda entry: entry.name)
+    except OSError:
+        return  # the evaluation reports missing files
+    for entry in entries:
+        name = prefix + entry.name
+        if entry.is_file(follow_symlinks=False):
+            yield name, Path(entry)
+        elif entry.is_dir(follow_symlinks=False) and _FOLDER.fullmatch(name):
+            yield from _regular_files(Path(entry), f"{name}/")
+
+
+def pack_bundle(evidence: Evidence, *, invocation: str, wall_ns: int) -> tuple[str, bytes]:
+    """Pack an invocation's evidence, and return the bundle's name and bytes."""
+    tar = build_tar(evidence)
+    year, month = iso(wall_ns)[:7].split("-")
+    text = sum(len(data) for name, data in evidence.items() if name.endswith(".jsonl"))
+    samples = sum(map(len, evidence.values())) - text
+    level = 0 if samples > 0.9 * len(tar) else 6  # samples are already compressed; saves 30 ms per MB
+    return f"runs/{year}/{month}/{invocation}-{digest(tar)[:16]}.tar.gz", gzip.compress(tar, compresslevel=level, mtime=0)
+
+
+def unpack_bundle(name: str, data: bytes) -> dict[str, bytes]:
+    """Return the evidence files in a bundle. Raises HistoryProblem if the content does not exactly match the name."""
+    parsed = parse_bundle_name(name)
+    if parsed is None:
+        raise HistoryProblem(
+            f"{name[:200]!r} is not the name of a bundle", hint="for example, runs/2026/11/<ULID>-<digest>.tar.gz"
+        )
+    tar = decompress_limited(name, data)
+    if digest(tar)[:16] != parsed.digest:
+        raise HistoryProblem(f"the bundle {name} was altered: its digest is {digest(tar)[:16]}", hint=_HINT)
+    evidence = read_tar_files(name, tar)
+    if build_tar(evidence) != tar:
+        raise HistoryProblem(f"the bundle {name} contains extra data, so it was not written by meshkit-chaos", hint=_HINT)
+    return evidence
+
+
+_HINT: Final = "delete or restore the bundle in the remote or artifact store that it came from; other bundles are not affected"
+
+
+def build_tar(evidence: Evidence) -> bytes:
+    """Build a reproducible tar archive of the files. Raises HistoryProblem for a name that is too long."""
+    buffer = io.BytesIO()
+    try:
+        with tarfile.open(fileobj=buffer, mode="w", format=tarfile.USTAR_FORMAT) as tar:
+            for name in sorted(evidence):
+                member = tarfile.TarInfo(name)
+                member.size, member.mode = len(evidence[name]), 0o600
+                tar.addfile(member, io.BytesIO(evidence[name]))
+    except ValueError as error:
+        raise HistoryProblem(f"a file name is too long for a bundle: {error}", hint="shorten the id of the scenario") from error
+    return buffer.getvalue()
+
+
+def decompress_limited(name: str, data: bytes) -> bytes:
+    """Decompress gzip data. Raises HistoryProblem if it is damaged or exceeds the size limit."""
+    unpacker, rest, out = zlib.decompressobj(wbits=31), data, io.BytesIO()
+    try:
+        while rest and not unpacker.eof:
+            out.write(unpacker.decompress(rest, _CHUNK))
+            rest = unpacker.unconsumed_tail
+            _check_size_limits(out.tell() - MAX_FILES * tarfile.BLOCKSIZE, 0, f"the bundle {name}")
+    except zlib.error as error:
+        raise HistoryProblem(f"the bundle {name} cannot be unpacked: {error}", hint=_HINT) from error
+    if not unpacker.eof or unpacker.unused_data:
+        raise HistoryProblem(f"the bundle {name} is truncated or has trailing data", hint=_HINT)
+    return out.getvalue()
+
+
+def read_tar_files(name: str, tar: bytes, *, is_allowed: Callable[[str], bool] = is_evidence) -> dict[str, bytes]:
+    """Return the files in a tar archive by name.
+
+    Raises HistoryProblem for anything but regular files with unique, allowed names.
+    """
+    evidence: dict[str, bytes] = {}
+    try:
+        with tarfile.open(fileobj=io.BytesIO(tar), mode="r:") as opened:
+            for member in opened:
+                if member.type != tarfile.REGTYPE or not is_allowed(member.name) or member.name in evidence:
+                    raise HistoryProblem(f"the bundle {name} contains the unexpected file {member.name[:200]!r}", hint=_HINT)
+                file = opened.extractfile(member)
+                assert file is not None, "a regular file has content"
+                evidence[member.name] = file.read()
+                _check_size_limits(0, len(evidence), f"the bundle {name}")
+    except (tarfile.TarError, ValueError, EOFError, OverflowError, UnicodeError) as error:
+        raise HistoryProblem(f"the bundle {name} is not a valid archive: {error}", hint=_HINT) from error
+    return evidence
+
+
+def _check_size_limits(size: int, files: int, label: str) -> None:
+    """Raise HistoryProblem if the evidence has too many bytes or files."""
+    if size > MAX_EVIDENCE_BYTES or files > MAX_FILES:
+        raise HistoryProblem(
+            f"{label} contains more than {MAX_EVIDENCE_BYTES} bytes or {MAX_FILES} files of evidence", hint=_HINT
+        )
+
+
+def write_evidence(evidence: Evidence, folder: Path) -> None:
+    """Write evidence files into an empty private directory, which can then be read like any results directory."""
+    for parent in {name.rpartition("/")[0] for name in evidence}:
+        (folder / parent).mkdir(parents=True, exist_ok=True)
+    for name, data in evidence.items():
+        (folder / name).write_bytes(data)

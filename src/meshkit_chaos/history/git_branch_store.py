@@ -1,0 +1,151 @@
+"""A file store in an orphan git branch, so that the history survives between CI jobs without a server.
+
+Files are added as new commits, and nothing is force-pushed. All work happens in temporary bare repositories. From the current
+repository, only the remotes and authentication settings are read, and its work tree, index and refs are untouched. Raises
+HistoryProblem for a branch with other content, and for any git error, with git's own message.
+"""
+
+from __future__ import annotations
+
+import re
+import secrets
+import time
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Final
+
+from meshkit_chaos.errors import HistoryProblem, UsageError
+from meshkit_chaos.git import without_password
+from meshkit_chaos.history.file_store import check_file_size, is_safe_name
+from meshkit_chaos.history.git_command import BareRepository, resolve_remote
+
+SCHEME: Final = "git:"
+DEFAULT_BRANCH: Final = "chaos-history"
+_MARKER: Final = "README.md"
+_README: Final = b"""# History of meshkit-chaos
+
+This branch holds run bundles and marks, and no source code. It is only ever appended to, by `meshkit-chaos history push`.
+"""
+"""The exact bytes that identify a history branch. They must never change."""
+_LOCAL_REF: Final = "refs/kept/history"
+_PARTIAL_CLONE_CONFIG: Final = {
+    "core.repositoryformatversion": "1",
+    "extensions.partialClone": "there",
+    "remote.there.promisor": "true",
+    "remote.there.partialclonefilter": "blob:none",
+}
+_MAX_PUSH_ATTEMPTS: Final = 40
+
+
+class GitBranchStore:
+    """A file store in a git branch, addressed as ``git:PLACE#BRANCH``.
+
+    PLACE is a path, a URL, or the name of a remote of the current repository. ``scratch`` is an empty directory that the caller
+    removes. If the server supports it, names are fetched without contents, so that pushing to a large history stays cheap.
+    Contents are fetched by the first ``read``.
+    """
+
+    def __init__(self, location: str, *, scratch: Path) -> None:
+        name, _, branch = location.removeprefix(SCHEME).partition("#")
+        self._branch = branch or DEFAULT_BRANCH
+        if not name or name.startswith("-") or not re.fullmatch(r"[A-Za-z0-9][A-Za-z0-9._/-]*", self._branch):
+            raise UsageError(
+                f"{location} is not a valid git location", hint="for example, git:origin#chaos-history or git:../history.git"
+            )
+        self.where: Final = f"{SCHEME}{without_password(name)}#{self._branch}"
+        self._scratch = scratch
+        self.url = resolve_remote(name)
+        self._git = BareRepository(scratch / "names", where=self.where)
+        for key, value in {**_PARTIAL_CLONE_CONFIG, "remote.there.url": self.url}.items():
+            self._git.run("config", key, value)
+        self._readme = self._git.word("hash-object", "-w", "--stdin", data=_README)
+        self._contents: BareRepository | None = None
+        self._tip: str | None = None
+        self._known: dict[str, str] | None = None
+
+    def names(self) -> frozenset[str]:
+        """Fetch the branch and return the names of its history files."""
+        self._known = None
+        return frozenset(self._blobs_by_name())
+
+    def read(self, name: str) -> bytes:
+        blob = self._blobs_by_name().get(name)
+        if blob is None:
+            raise HistoryProblem(f"{self.where} contains no {name[:200]}")
+        contents = self._contents_repository()
+        check_file_size(int(contents.word("cat-file", "-s", blob)), f"{self.where}/{name}")
+        return contents.run("cat-file", "blob", blob, action="read")
+
+    def add(self, files: Mapping[str, bytes]) -> int:
+        """Push the files that the branch lacks as one commit, and return their number.
+
+        If another job pushed in the meantime, its commit is kept and the push is retried on top of it.
+        """
+        written = {name: self._git.word("hash-object", "-w", "--stdin", data=data) for name, data in files.items()}
+        error = ""
+        for attempt in range(_MAX_PUSH_ATTEMPTS):
+            self._known = None
+            missing = {name: blob for name, blob in written.items() if name not in self._blobs_by_name()}
+            if not missing:
+                return 0
+            parent = self._tip
+            error = self._git.refused("push", "--quiet", "there", f"{self._commit(missing, parent)}:refs/heads/{self._branch}")
+            if not error:
+                self._known = None
+                return len(missing)
+            if self._remote_tip() == parent and "lock" not in error:
+                raise self._git.problem("pushed to", error)
+            time.sleep(secrets.randbelow(50 * (attempt + 1)) / 1000)
+        raise self._git.problem(f"pushed to, because other jobs pushed first {_MAX_PUSH_ATTEMPTS} times", error)
+
+    def _blobs_by_name(self) -> dict[str, str]:
+        """Return the blob id of each history file by name, cached from the last fetch."""
+        if self._known is None:
+            self._tip = self._remote_tip()
+            if self._tip is not None:
+                self._tip = self._fetch(self._git, "there", "--filter=blob:none")
+            self._known = self._list_fetched_files() if self._tip is not None else {}
+        return self._known
+
+    def _remote_tip(self) -> str | None:
+        """Return the commit at the tip of the remote branch, or None if the branch does not exist."""
+        lines = self._git.run("ls-remote", "--heads", "there", f"refs/heads/{self._branch}", action="reached").decode().split()
+        return lines[0] if lines else None
+
+    def _contents_repository(self) -> BareRepository:
+        """Return a local repository with the contents of the branch's files, fetching them on first use."""
+        if self._contents is None:
+            self._contents = BareRepository(self._scratch / "contents", where=self.where)
+            self._fetch(self._contents, self.url)
+        return self._contents
+
+    def _fetch(self, git: BareRepository, url: str, *options: str) -> str:
+        """Fetch the tip of the history branch into a local repository, and return its commit id."""
+        wanted = f"+refs/heads/{self._branch}:{_LOCAL_REF}"
+        git.run("fetch", "--quiet", "--no-tags", "--depth=1", *options, url, wanted, action="read")
+        return git.word("rev-parse", _LOCAL_REF)
+
+    def _list_fetched_files(self) -> dict[str, str]:
+        """Return the blob ids of the fetched files by name. Raises HistoryProblem if the branch is not a history."""
+        listed = self._git.run("ls-tree", "-r", "-z", "--full-tree", _LOCAL_REF).decode("utf-8", "replace")
+        found: dict[str, str] = {}
+        for line in listed.split("\0")[:-1]:
+            entry, _, name = line.partition("\t")
+            mode, _, blob = entry.split()
+            if mode == "100644" and (is_safe_name(name) or name == _MARKER):
+                found[name] = blob
+        if found.pop(_MARKER, "") != self._readme:
+            raise HistoryProblem(
+                f"the git branch {self.where} already exists, but does not contain a meshkit-chaos history",
+                hint=f"choose a branch that does not exist yet, such as #{DEFAULT_BRANCH}",
+            )
+        return found
+
+    def _commit(self, files: Mapping[str, str], parent: str | None) -> str:
+        """Create a commit that adds these blobs to ``parent``, and return its id. The parent's blobs need not be local."""
+        self._git.run("read-tree", *([parent] if parent else ["--empty"]))
+        lines = "".join(f"100644 {blob}\t{name}\n" for name, blob in sorted({**files, _MARKER: self._readme}.items()))
+        self._git.run("update-index", "--add", "--index-info", data=lines.encode())
+        tree = self._git.word("write-tree", "--missing-ok")
+        message = f"Add {len(files)} history file{'' if len(files) == 1 else 's'}"
+        return self._git.word("commit-tree", tree, *(["-p", parent] if parent else []), "-m", message)

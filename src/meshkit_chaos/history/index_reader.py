@@ -1,0 +1,170 @@
+"""The database implementation of ``HistoryReader``, which queries the index and returns frozen values."""
+
+from __future__ import annotations
+
+import contextlib
+import json
+from collections.abc import Collection, Iterator, Sequence
+from typing import Any, Final, Protocol
+
+from meshkit_chaos.history import raw_sql, schema_info
+from meshkit_chaos.history.data_model import HistoryReader, PastInvocation, PastScenario, ResultOutline, ResultQuery
+from meshkit_chaos.history.delivery_records import DeliveryRecord, delivery_from_row
+from meshkit_chaos.history.raw_sql import AnyConnection
+from meshkit_chaos.history.result_queries import batches, load_full_results, select_invocation_rows, select_result_rows
+from meshkit_chaos.history.row_mapping import invocation_from_row, result_from_row
+from meshkit_chaos.journal.binary_facts import SIMULATED
+from meshkit_chaos.json_codec import convert
+
+SIMULATED_BINARIES: Final = f'%:"{SIMULATED}"%'
+"""The LIKE pattern that recognises simulated runs of any age from their JSON binary digests."""
+
+
+class ConnectionSource(Protocol):
+    """A source of connections for reading: a database, or an open transaction."""
+
+    def reading(self) -> contextlib.AbstractContextManager[AnyConnection]:
+        """Return a context manager that provides a connection for reading."""
+        ...
+
+
+class OpenTransaction:
+    """A connection source that reuses the caller's transaction, and so sees its uncommitted writes."""
+
+    def __init__(self, connection: AnyConnection) -> None:
+        self._connection = connection
+
+    @contextlib.contextmanager
+    def reading(self) -> Iterator[AnyConnection]:
+        """Provide the connection of the caller's transaction."""
+        yield self._connection
+
+
+class IndexReader(HistoryReader):
+    """A history reader for an index database, or for a transaction in one. Each call sees a consistent snapshot."""
+
+    def __init__(self, database: ConnectionSource) -> None:
+        self._database = database
+
+    def results(self, query: ResultQuery) -> tuple[PastScenario, ...]:
+        with self._database.reading() as connection:
+            return tuple(load_full_results(connection, select_result_rows(connection, query)))
+
+    def known(self) -> tuple[PastScenario, ...]:
+        with self._database.reading() as connection:
+            newest = select_result_rows(connection, ResultQuery(newest=1, invalidated=True))
+            return tuple(result_from_row(row, ()) for row in sorted(newest, key=lambda row: row["scenario"]))
+
+    def invocations(self, *, since: int | None = None, before: int | None = None) -> tuple[PastInvocation, ...]:
+        limits = ["TRUE", *(text for text, at in (("at >= :since", since), ("at < :before", before)) if at is not None)]
+        query = f"SELECT * FROM invocations WHERE {' AND '.join(limits)} ORDER BY at DESC, invocation DESC"  # noqa: S608  # constants
+        with self._database.reading() as connection:
+            return tuple(map(invocation_from_row, raw_sql.fetch_rows(connection, query, since=since, before=before)))
+
+    def pruned_failures(self) -> tuple[PastScenario, ...]:
+        query = "SELECT pruned_failures.failures FROM pruned_failures JOIN pruned USING (invocation)"
+        with self._database.reading() as connection:
+            kept = raw_sql.fetch_column(connection, query) if schema_info.is_readable(connection, "pruned_failures") else []
+            found = [one for encoded in kept for one in convert(json.loads(encoded), tuple[PastScenario, ...])]
+        return tuple(sorted(found, key=lambda one: (one.at, one.invocation), reverse=True))
+
+    def outlines(self) -> tuple[ResultOutline, ...]:
+        """Return every result, newest first, with only the fields that the retention rules need."""
+        query = """SELECT invocation, scenario, environment_class, verdict, invalidated FROM results
+            ORDER BY at DESC, invocation DESC, position"""
+        with self._database.reading() as connection:
+            rows = raw_sql.fetch_tuples(connection, query)
+            return tuple(
+                ResultOutline(
+                    invocation=name, scenario=scenario, environment_class=where, verdict=verdict, counts=not invalidated
+                )
+                for name, scenario, where, verdict, invalidated in rows
+            )
+
+    def results_without_runs(self, invocation: str) -> tuple[PastScenario, ...]:
+        """Return an invocation's results without their runs, in announced order. Empty for an unknown invocation."""
+        with self._database.reading() as connection:
+            return tuple(result_from_row(row, ()) for row in select_invocation_rows(connection, invocation))
+
+    def invocation(self, name: str) -> tuple[PastInvocation, tuple[PastScenario, ...]] | None:
+        """Return one invocation with all its results in announced order, or None if it is unknown."""
+        with self._database.reading() as connection:
+            return load_invocation(connection, name)
+
+    def invocation_of_run(self, run: str) -> str | None:
+        """Return the id of the invocation that a run belongs to, or None if the run is unknown."""
+        query = "SELECT results.invocation FROM results JOIN runs USING (result) WHERE run = :run"
+        with self._database.reading() as connection:
+            return next(iter(raw_sql.fetch_column(connection, query, run=run)), None)
+
+    def bundle_of(self, invocation: str) -> str | None:
+        """Return the file name of an invocation's bundle, or None if the invocation is unknown."""
+        query = "SELECT bundle FROM invocations WHERE invocation = :name"
+        with self._database.reading() as connection:
+            return next(iter(raw_sql.fetch_column(connection, query, name=invocation)), None)
+
+    def bundles(self) -> dict[str, str]:
+        """Return the file name of each invocation's bundle, by invocation id."""
+        with self._database.reading() as connection:
+            return dict(raw_sql.fetch_tuples(connection, "SELECT invocation, bundle FROM invocations"))
+
+    def pruned_invocations(self) -> frozenset[str]:
+        """Return the ids of the invocations that were pruned, and that a pull must not bring back."""
+        with self._database.reading() as connection:
+            return frozenset(raw_sql.fetch_column(connection, "SELECT invocation FROM pruned"))
+
+    def simulated(self, names: Sequence[str]) -> frozenset[str]:
+        """Return those of the named invocations that had simulated members."""
+        query = """SELECT DISTINCT results.invocation FROM results JOIN runs USING (result)
+            WHERE binaries LIKE :simulated AND results.invocation IN :names"""
+        with self._database.reading() as connection:
+            found = (
+                raw_sql.fetch_column(connection, query, simulated=SIMULATED_BINARIES, names=batch)
+                for batch in batches(list(names))
+            )
+            return frozenset(name for batch in found for name in batch)
+
+    def documents(self, invocation: str | None = None) -> tuple[dict[str, Any], ...]:
+        """Return the invocation, name, digest and size of each derived document, for one invocation or for all."""
+        with self._database.reading() as connection:
+            if invocation is None:
+                return tuple(raw_sql.fetch_rows(connection, "SELECT * FROM artifacts ORDER BY invocation, name"))
+            return tuple(
+                raw_sql.fetch_rows(connection, "SELECT * FROM artifacts WHERE invocation = :of ORDER BY name", of=invocation)
+            )
+
+    def deliveries(self) -> tuple[DeliveryRecord, ...]:
+        """Return the delivery record of every notification, in the order in which they were queued."""
+        with self._database.reading() as connection:
+            rows = raw_sql.fetch_rows(connection, "SELECT * FROM outbox ORDER BY position, key")
+            return tuple(map(delivery_from_row, rows))
+
+    def deliveries_of(self, keys: Collection[str]) -> tuple[DeliveryRecord, ...]:
+        """Return the delivery records with these keys, in no particular order."""
+        with self._database.reading() as connection:
+            found = (
+                raw_sql.fetch_rows(connection, "SELECT * FROM outbox WHERE key IN :keys", keys=batch)
+                for batch in batches(list(keys))
+            )
+            return tuple(delivery_from_row(row) for rows in found for row in rows)
+
+    def mark_ids(self) -> frozenset[str]:
+        """Return the ids of all invalidation marks in the index."""
+        with self._database.reading() as connection:
+            return frozenset(raw_sql.fetch_column(connection, "SELECT mark FROM marks"))
+
+    def marks(self, run: str) -> tuple[dict[str, Any], ...]:
+        """Return the invalidation marks of a run, oldest first."""
+        with self._database.reading() as connection:
+            found = raw_sql.fetch_rows(connection, "SELECT * FROM marks WHERE run = :run ORDER BY at, mark", run=run)
+        return tuple(row | {"counts": bool(row["counts"])} for row in found)
+
+
+def load_invocation(connection: AnyConnection, name: str) -> tuple[PastInvocation, tuple[PastScenario, ...]] | None:
+    """Load one invocation with all its results inside a transaction, or return None if it is unknown."""
+    found = raw_sql.fetch_rows(connection, "SELECT * FROM invocations WHERE invocation = :name", name=name)
+    return (
+        (invocation_from_row(found[0]), tuple(load_full_results(connection, select_invocation_rows(connection, name))))
+        if found
+        else None
+    )

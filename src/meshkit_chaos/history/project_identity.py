@@ -1,0 +1,101 @@
+"""Identification of projects, and of the part of a shared history that belongs to each.
+
+A history has one *area* for each project, with its own tables and files. The first project gets the main area, which is where
+earlier versions keep everything. So their records need no migration, and their runners never see another project's data.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import re
+from collections.abc import Sequence
+from itertools import chain
+from posixpath import normpath
+from typing import Final
+
+from msgspec import Struct, structs
+
+MAIN_AREA: Final = ""
+PROJECT_VARIABLE: Final = "MESHKIT_CHAOS_PROJECT"
+_URL: Final = re.compile(r"(?:[a-z+]+://)?(?:[^/@]*@)?(?P<host>[^/:]+)(?::\d+(?=/))?[:/]+(?P<path>.*)", re.IGNORECASE)
+
+
+class Project(Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """A project that uses a history, identified by its ``name`` or its ``repository``, so that either can change.
+
+    Both may be empty. ``by_operator``: the operator gave the main area to this project, which cancels the earlier entries of
+    the main area. ``host``: the remote is a branch of the project's own repository, and so moves with it when the repository is
+    renamed. ``remote_area``: the project's area in the remote that this history pulled from, if that is not the main area.
+    """
+
+    name: str = ""
+    repository: str = ""
+    area: str = MAIN_AREA
+    by_operator: bool = False
+    host: bool = False
+    remote_area: str = ""
+
+    def __str__(self) -> str:
+        return self.name or self.repository or "(no name)"
+
+
+NO_PROJECT: Final = Project()
+"""Opens the main area."""
+
+
+def normalise_repository_url(url: str) -> str:
+    """Reduce a git remote's URL to a form without credentials that is the same for HTTPS and SSH."""
+    found = None if url.startswith(("/", ".", "file:")) else _URL.fullmatch(url)
+    plain = f"{found['host']}/{found['path']}".lower() if found else url.removeprefix("file://")
+    return plain.rstrip("/").removesuffix(".git")
+
+
+def active_entries(registered: Sequence[Project]) -> list[Project]:
+    """Return the registry entries that an operator has not superseded, newest first."""
+    named = max((index for index, one in enumerate(registered) if one.by_operator), default=0)
+    return [one for index, one in enumerate(registered) if index >= named or one.area != MAIN_AREA][::-1]
+
+
+def find_project_entry(project: Project, entries: Sequence[Project]) -> Project | None:
+    """Return the registry entry that matches a project by name or repository, or None.
+
+    An unnamed project can be selected by giving its repository as the name.
+    """
+    name = project.name.casefold()
+    same_name = (one for one in entries if name and name in (one.name.casefold(), one.repository.casefold()))
+    same_repository = (one for one in entries if project.repository and one.repository == project.repository)
+    same_path = (one for one in entries if project.repository and normpath(one.repository) == normpath(project.repository))
+    return next(chain(same_name, same_repository, same_path, (one for one in entries if one.host and project.host)), None)
+
+
+def area_of(project: Project, registered: Sequence[Project]) -> str | None:
+    """Return a project's storage area, or None if it has none yet and the main area belongs to another project."""
+    entries = active_entries(registered)
+    if known := find_project_entry(project, entries):
+        return known.area
+    owners = (one for one in entries if one.area == MAIN_AREA)
+    return None if any((one.name and project.name) or (one.repository and project.repository) for one in owners) else MAIN_AREA
+
+
+def remote_area_of(project: Project, registered: Sequence[Project]) -> str:
+    """Return a project's area in the remote that this history pulled from.
+
+    A CI job's own history holds one project, so only the remote shows that it is one of several.
+    """
+    known = find_project_entry(project, [one for one in active_entries(registered) if one.remote_area])
+    return known.remote_area if known else MAIN_AREA
+
+
+def entry_to_register(project: Project, registered: Sequence[Project]) -> Project | None:
+    """Return the registry entry that a project must add before it writes, or None if it needs none."""
+    area = area_of(project, registered)
+    entry = structs.replace(project, area=new_area_name(project) if area is None else area)
+    known = (structs.replace(one, by_operator=False) for one in active_entries(registered))
+    return entry if (project.name or project.repository) and entry not in known else None
+
+
+def new_area_name(project: Project) -> str:
+    """Return a name for a project's new area that is valid as a directory and as a PostgreSQL schema."""
+    text = (project.name or project.repository).casefold()
+    readable = re.sub(r"[^a-z0-9]+", "_", text.rpartition("/")[2])[:20].strip("_") or "project"
+    return f"{readable}_{hashlib.sha256(text.encode()).hexdigest()[:8]}"

@@ -1,0 +1,181 @@
+"""The registry of the projects that share an index or a remote, and the file stores for their areas."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping, Sequence
+from typing import TYPE_CHECKING, Final, Generic, TypeVar
+
+import msgspec
+
+from meshkit_chaos.errors import HistoryProblem
+from meshkit_chaos.history import raw_sql, schema_info
+from meshkit_chaos.history.file_store import FileStore, Store
+from meshkit_chaos.history.project_identity import (
+    MAIN_AREA,
+    PROJECT_VARIABLE,
+    Project,
+    active_entries,
+    area_of,
+    entry_to_register,
+    find_project_entry,
+)
+from meshkit_chaos.json_codec import decode, encode
+
+if TYPE_CHECKING:
+    from meshkit_chaos.history.database import Database
+
+AREAS_DIRECTORY: Final = "projects"
+_ENTRY: Final = re.compile(rf"{AREAS_DIRECTORY}/\d{{6}}\.json")
+_StoreT = TypeVar("_StoreT", bound=FileStore)
+
+
+class UnknownProject(HistoryProblem):
+    """The error for a history that exists, but has no data of this project."""
+
+
+def projects_in_index(connection: raw_sql.AnyConnection) -> list[Project]:
+    """Return the projects that are registered in an index, in order of registration."""
+    if not schema_info.is_readable(connection, "projects"):
+        return []
+    return [
+        _decode_project(text.encode())
+        for text in raw_sql.fetch_column(connection, "SELECT project FROM projects ORDER BY position")
+    ]
+
+
+def register_in_index(database: Database, project: Project) -> list[Project]:
+    """Register a project in the index unless it is known, and return all entries.
+
+    Raises HistoryProblem if the registry cannot be written.
+    """
+    from meshkit_chaos.history import index_tables, index_writes, optional_tables  # noqa: PLC0415  # slow to import
+
+    with database.writing() as connection:
+        index_writes.lock(connection, "projects")
+        registered = projects_in_index(connection)
+        entry = project if project.by_operator else entry_to_register(project, registered)
+        if entry is not None and optional_tables.is_writable(connection, index_tables.projects):
+            raw_sql.insert(
+                connection, index_tables.projects, [{"position": len(registered), "project": encode(entry).decode()}]
+            )
+            return [*registered, entry]
+    if project.by_operator or area_of(project, registered) is None:
+        raise HistoryProblem(
+            f"the project {project} cannot be added to the history in {database.name}: this user may not register it",
+            hint="run the command once as the owner of the database",
+        )
+    return registered
+
+
+def projects_in_remote(remote: FileStore) -> list[Project]:
+    """Return the projects that are registered in a remote, in order of registration."""
+    return [_decode_project(remote.read(name)) for name in sorted(filter(_ENTRY.fullmatch, remote.names()))]
+
+
+def register_in_remote(remote: FileStore, project: Project) -> list[Project]:
+    """Register a project in a remote unless it is known, and return all entries.
+
+    Files are never replaced, so one of two concurrent writers gets the next number and the other retries.
+    """
+    while True:
+        registered = projects_in_remote(remote)
+        entry = project if project.by_operator else entry_to_register(project, registered)
+        if entry is None:
+            return registered
+        if remote.add({f"{AREAS_DIRECTORY}/{len(registered):06d}.json": encode(entry)}):
+            return [*registered, entry]
+        if len(projects_in_remote(remote)) == len(registered):
+            raise HistoryProblem(
+                f"one of the numbered project files in {remote.where}/{AREAS_DIRECTORY} is missing",
+                hint="restore the missing file",
+            )
+
+
+def require_identity(project: Project, registered: Sequence[Project], *, where: str, writes: bool) -> None:
+    """Raise HistoryProblem if it is unclear whether a project is the one that owns the main area."""
+    entries = active_entries(registered)
+    owners = [one for one in entries if one.area == MAIN_AREA]
+    if not owners or find_project_entry(project, entries) or area_of(project, registered) != MAIN_AREA:
+        return
+    if not (project.name or project.repository):
+        if writes and len(owners) < len(entries):
+            known = ", ".join(dict.fromkeys(str(one) for one in entries))
+            raise HistoryProblem(
+                f"the history in {where} has several projects ({known}), and this directory does not belong to any of them",
+                hint=f"run the command in the project's checkout, or set {PROJECT_VARIABLE} to the project's name",
+            )
+    elif not any(one.by_operator for one in owners):
+        name_one = (
+            "give this project a name"
+            if owners[0].name
+            else "name the existing project by running `history project NAME` in its checkout"
+        )
+        raise HistoryProblem(
+            f"the history in {where} belongs to the project {owners[0]}, and it is not clear whether {project} is the same "
+            "project",
+            hint=f"if they are the same, set {PROJECT_VARIABLE} to {owners[0]}; if not, {name_one}",
+        )
+
+
+def existing_area(project: Project, registered: Sequence[Project], *, where: str) -> str:
+    """Return the storage area from which a project reads. Raises HistoryProblem if it has none."""
+    require_identity(project, registered, where=where, writes=False)
+    area = area_of(project, registered)
+    if area is not None:
+        return area
+    entries = active_entries(registered)
+    known = ", ".join(dict.fromkeys(str(one) for one in entries))
+    raise UnknownProject(
+        f"the history in {where} has no project {project}; its projects are {known}",
+        hint=f"after a rename, set {PROJECT_VARIABLE} to one of those; after a restore, run `history rebuild`; "
+        "for a new project, import a result first",
+    )
+
+
+def _decode_project(data: bytes) -> Project:
+    """Decode and validate one entry of the project registry. Raises HistoryProblem."""
+    try:
+        entry = decode(data, Project)
+    except (msgspec.MsgspecError, UnicodeDecodeError) as error:
+        raise HistoryProblem(f"the list of projects is damaged: {error}", hint="restore it from a backup") from error
+    if not re.fullmatch(r"[a-z0-9_]{0,40}", entry.area):
+        raise HistoryProblem(
+            f"the history's list of projects contains the invalid storage area name {entry.area[:80]!r}",
+            hint="restore the list from a backup",
+        )
+    return entry
+
+
+class RemoteArea(Generic[_StoreT]):
+    """A view of one project's files in a store that several projects share."""
+
+    def __init__(self, store: _StoreT, area: str) -> None:
+        self._store, self._prefix = store, f"{AREAS_DIRECTORY}/{area}/"
+
+    @property
+    def where(self) -> str:
+        return f"{self._store.where}/{self._prefix[:-1]}"
+
+    def names(self) -> frozenset[str]:
+        return self._strip_prefix(self._store.names())
+
+    def read(self, name: str) -> bytes:
+        return self._store.read(self._prefix + name)
+
+    def add(self, files: Mapping[str, bytes]) -> int:
+        return self._store.add({self._prefix + name: data for name, data in files.items()})
+
+    def _strip_prefix(self, names: frozenset[str]) -> frozenset[str]:
+        """Keep the names inside this project's area, with the area's prefix removed."""
+        return frozenset(name.removeprefix(self._prefix) for name in names if name.startswith(self._prefix))
+
+
+class StoreArea(RemoteArea[Store]):
+    """A view of one project's files in a history's own artifact store, which also supports removing files."""
+
+    def names(self, below: str = "") -> frozenset[str]:
+        return self._strip_prefix(self._store.names((self._prefix + below).rstrip("/")))
+
+    def remove(self, name: str) -> None:
+        self._store.remove(self._prefix + name)

@@ -1,0 +1,48 @@
+"""Scenario definitions as an invocation ran them, read from its journals, which histories of any age have."""
+
+from __future__ import annotations
+
+import re
+from typing import Final
+
+from meshkit_chaos.campaign.log import InvocationStarted
+from meshkit_chaos.errors import HistoryProblem
+from meshkit_chaos.history.data_model import RecordedScenarios
+from meshkit_chaos.history.evidence_bundles import unpack_bundle
+from meshkit_chaos.history.evidence_files import INVOCATION_LOG
+from meshkit_chaos.history.file_store import Store
+from meshkit_chaos.history.index_reader import IndexReader
+from meshkit_chaos.journal.events import RunStarted
+from meshkit_chaos.journal.store import parse_lines
+from meshkit_chaos.json_codec import decode
+
+_JOURNAL: Final = re.compile(r"runs/[^/]+/[^/]+/journal\.jsonl")
+
+
+def load_recorded_scenarios(index: IndexReader, store: Store, invocation: str) -> RecordedScenarios | None:
+    """Read the scenarios and environments that an invocation ran, or return None if its bundle is missing or altered."""
+    name = index.bundle_of(invocation)
+    if name is None:
+        return None
+    try:
+        evidence = unpack_bundle(name, store.read(name))
+    except HistoryProblem:
+        return None
+    log = evidence.get(INVOCATION_LOG, b"").partition(b"\n")[0]
+    started = decode(log, InvocationStarted) if log else None
+    begun = (_read_start_event(data) for path, data in evidence.items() if _JOURNAL.fullmatch(path))
+    plans = {one.plan.scenario.id: one.plan for one in begun if one is not None}
+    return RecordedScenarios(
+        file=started.file if started is not None else "",
+        scenarios={name: plan.scenario for name, plan in plans.items()},
+        environments={name: plan.environment for name, plan in plans.items()},
+        whole=started is not None and not started.selection,
+        default_environment=started is not None and started.options is not None and "--env" not in started.options,
+    )
+
+
+def _read_start_event(journal: bytes) -> RunStarted | None:
+    """Return the first event of a journal if it is the start of a run, or else None."""
+    entries, _, _ = parse_lines(journal.partition(b"\n")[0] + b"\n")
+    event = entries[0].event if entries else None
+    return event if isinstance(event, RunStarted) else None

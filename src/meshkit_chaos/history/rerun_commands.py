@@ -1,0 +1,27 @@
+"""Construction of the command line that repeats a recorded run."""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Iterable, Mapping
+
+from meshkit_chaos.history.data_model import RunContext
+
+_BUILD_DIRECTORY = "native-build"
+
+
+def format_run_command(scenario: str, context: RunContext, extra: Iterable[str] = ()) -> str:
+    """Return the shell command that runs a scenario with the files, variables and native build of an earlier run.
+
+    An empty ``scenario`` runs all scenarios.
+    """
+    words = ["meshkit-chaos", "run", *filter(None, [scenario]), *context.options, *extra]
+    if not context.built_from:
+        return shlex.join(words)
+    build = ["meshkit-chaos", "native", "build", "--env", context.built_from, "--out", _BUILD_DIRECTORY, "--allow-commands"]
+    return f"{shlex.join(build)} && {shlex.join([*words, '--built', _BUILD_DIRECTORY])}"
+
+
+def subject_options(pairs: Mapping[str, str]) -> list[str]:
+    """Return a ``--subject key=value`` option for each label."""
+    return [word for key, value in pairs.items() for word in ("--subject", f"{key}={value}")]

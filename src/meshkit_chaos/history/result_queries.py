@@ -1,0 +1,163 @@
+"""The SQL queries that answer a ``ResultQuery``, and the assembly of their rows into results.
+
+The queries are designed for a million results: each walks an index, newest first, and stops when it has enough rows. A rare
+subject is looked up first, while a common one is only compared during the walk. Only constants are interpolated into the SQL
+text.
+"""
+# ruff: noqa: S608  # see above
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterator, Sequence
+from typing import Any, Final, get_args
+
+from msgspec import structs
+
+from meshkit_chaos.history import raw_sql, schema_info
+from meshkit_chaos.history.data_model import PastRun, PastScenario, ResultQuery
+from meshkit_chaos.history.raw_sql import AnyConnection
+from meshkit_chaos.history.row_mapping import Row, result_from_row, run_from_row
+from meshkit_chaos.judge.verdict import VerdictName
+
+_RARE_SUBJECT_LIMIT: Final = 1000
+"""Below this number of invocations, looking a subject up is cheaper than filtering during an index walk."""
+_BATCH_SIZE: Final = 500
+"""The number of values in one IN list."""
+_NEWEST_FIRST: Final = "ORDER BY at DESC, invocation DESC"
+_SUBJECT_COLUMN: Final = "(SELECT subject FROM invocations WHERE invocation = results.invocation) AS subject"
+_FORMER_ID_COLUMN: Final = (
+    "coalesce((SELECT was FROM former_names WHERE invocation = results.invocation AND scenario = results.scenario), '') AS was"
+)
+_CONTEXT_COLUMN: Final = (
+    "coalesce((SELECT context FROM contexts WHERE invocation = results.invocation AND scenario = results.scenario), '{}') "
+    "AS context"
+)
+_INJECTION_COLUMNS: Final = ", ".join(
+    f"(SELECT {name} FROM strikes WHERE run = runs.run) AS {name}" for name in ("moment", "spread")
+)
+_ALL_SCENARIOS: Final = """
+    WITH RECURSIVE steps (name) AS (
+        SELECT min(scenario) FROM results
+        UNION ALL
+        SELECT (SELECT min(scenario) FROM results WHERE scenario > name) FROM steps WHERE name IS NOT NULL
+    )
+    SELECT name FROM steps WHERE name IS NOT NULL"""
+"""The query for all scenario ids, which skips along the index from one id to the next."""
+
+
+def select_result_rows(connection: AnyConnection, query: ResultQuery) -> list[Row]:
+    """Return the rows of the results that match a query, newest first."""
+    invocations = _invocations_with_rare_label(connection, query.subject)
+    if invocations == []:
+        return []
+    if query.newest is None and not query.scenarios:
+        where, values = _build_conditions(query, invocations)
+        return _select_results(connection, f"{where} {_NEWEST_FIRST}, position", **values)
+    names = list(dict.fromkeys(query.scenarios) or raw_sql.fetch_column(connection, _ALL_SCENARIOS))
+    if query.newest == 1 and len(query.verdicts) < 2 and not (query.subject or query.environment_class):
+        found = [row for batch in batches(names) for row in _select_newest_per_scenario(connection, batch, query)]
+    else:
+        found = [row for name in names for row in _select_scenario_rows(connection, name, query, invocations)]
+    return sorted(found, key=_recency_key, reverse=True)
+
+
+def select_invocation_rows(connection: AnyConnection, invocation: str) -> list[Row]:
+    """Return the rows of an invocation's results, in the order in which the scenarios were announced."""
+    return _select_results(connection, "invocation = :invocation ORDER BY position", invocation=invocation)
+
+
+def load_full_results(connection: AnyConnection, rows: Sequence[Row]) -> list[PastScenario]:
+    """Convert result rows into results, loading their runs and objectives."""
+    runs: list[Row] = []
+    for ids in batches([row["result"] for row in rows]):
+        columns = f"*, {_INJECTION_COLUMNS}" if schema_info.is_readable(connection, "strikes") else "*"
+        runs += raw_sql.fetch_rows(
+            connection, f"SELECT {columns} FROM runs WHERE result IN :ids ORDER BY result, number, run", ids=ids
+        )
+    objectives: dict[str, list[Row]] = defaultdict(list)
+    for ids in batches([run["run"] for run in runs]):
+        for row in raw_sql.fetch_rows(connection, "SELECT * FROM objectives WHERE run IN :ids ORDER BY run, position", ids=ids):
+            objectives[row["run"]].append(row)
+    past: dict[int, list[PastRun]] = defaultdict(list)
+    for run in runs:
+        past[run["result"]].append(run_from_row(run, objectives[run["run"]]))
+    return [result_from_row(row, past[row["result"]]) for row in rows]
+
+
+def batches(values: list[Any], size: int = _BATCH_SIZE) -> Iterator[list[Any]]:
+    """Split values into lists of at most ``size``. The default fits one SQL IN list."""
+    for start in range(0, len(values), size):
+        yield values[start : start + size]
+
+
+def _select_newest_per_scenario(connection: AnyConnection, names: Sequence[str], query: ResultQuery) -> list[Row]:
+    """Return the newest matching row of each scenario.
+
+    One statement does all the index seeks, because a thousand statements would take a second.
+    """
+    where, values = _build_conditions(query, None)
+    named = {f"name{number}": name for number, name in enumerate(names)}
+    wanted = ", ".join(f"(:{key})" for key in named)
+    newest = f"SELECT result FROM results WHERE scenario = wanted.column1 AND {where} {_NEWEST_FIRST} LIMIT 1"
+    ids = raw_sql.fetch_column(connection, f"SELECT ({newest}) FROM (VALUES {wanted}) AS wanted", **values, **named)
+    return _select_results(connection, "result IN :ids", ids=[one for one in ids if one is not None])
+
+
+def _select_scenario_rows(connection: AnyConnection, name: str, query: ResultQuery, invocations: list[str] | None) -> list[Row]:
+    """Return the matching result rows of one scenario, newest first.
+
+    Each verdict gets its own index walk, so that a verdict that never occurred costs no search.
+    """
+    verdicts: tuple[VerdictName, ...] = query.verdicts or (get_args(VerdictName) if query.environment_class else ())
+    limit = "" if query.newest is None else "LIMIT :newest"
+    found: list[Row] = []
+    for walk in [structs.replace(query, verdicts=(one,)) for one in dict.fromkeys(verdicts)] or [query]:
+        where, values = _build_conditions(walk, invocations)
+        found += _select_results(connection, f"scenario = :name AND {where} {_NEWEST_FIRST} {limit}", name=name, **values)
+    return sorted(found, key=_recency_key, reverse=True)[: query.newest]
+
+
+def _recency_key(row: Row) -> tuple[int, str, int]:
+    """Return the sort key that orders result rows from oldest to newest."""
+    return row["at"], row["invocation"], -row["position"]
+
+
+def _select_results(connection: AnyConnection, where: str, /, **values: Any) -> list[Row]:
+    """Select result rows, with the invocation's subject and, if available, the former scenario id and run context."""
+    optional = (
+        column
+        for table, column in (("former_names", _FORMER_ID_COLUMN), ("contexts", _CONTEXT_COLUMN))
+        if schema_info.is_readable(connection, table)
+    )
+    extra = ", ".join((_SUBJECT_COLUMN, *optional))
+    return raw_sql.fetch_rows(connection, f"SELECT *, {extra} FROM results WHERE {where}", **values)
+
+
+def _build_conditions(query: ResultQuery, invocations: list[str] | None) -> tuple[str, dict[str, Any]]:
+    """Return the SQL conditions for a query, apart from the scenario filter, and their parameter values."""
+    values = {**structs.asdict(query), "few": invocations}
+    wanted = {
+        "at >= :since": query.since is not None,
+        "at < :before": query.before is not None,
+        "invocation IN :few": invocations is not None,
+        "environment_class = :environment_class": bool(query.environment_class),
+        "verdict IN :verdicts": bool(query.verdicts),
+        "NOT invalidated": not query.invalidated,
+    }
+    conditions = [text for text, holds in wanted.items() if holds]
+    for n, (key, value) in enumerate(query.subject.items()):
+        # With the comparison outside the subquery, PostgreSQL would expect few matches and read all results.
+        conditions.append(f"(SELECT value = :value{n} FROM subjects WHERE invocation = results.invocation AND key = :key{n})")
+        values |= {f"key{n}": key, f"value{n}": value}
+    return " AND ".join(conditions) or "TRUE", values
+
+
+def _invocations_with_rare_label(connection: AnyConnection, subject: dict[str, str]) -> list[str] | None:
+    """Return the invocations that have a rare label of the subject, or None if no label is rare."""
+    query = "SELECT invocation FROM subjects WHERE key = :key AND value = :value LIMIT :few"
+    for key, value in subject.items():
+        found = raw_sql.fetch_column(connection, query, key=key, value=value, few=_RARE_SUBJECT_LIMIT)
+        if len(found) < _RARE_SUBJECT_LIMIT:
+            return found
+    return None

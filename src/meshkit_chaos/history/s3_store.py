@@ -1,0 +1,119 @@
+"""A file store in an S3-compatible bucket, through obstore (the extra ``s3``).
+
+Credentials, region and endpoint come from the ``AWS_*`` variables. Files are created with a conditional put, so the server
+decides which of two writers came second. Raises UsageError for an invalid address, and HistoryProblem for any server error.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import re
+from collections.abc import Iterator, Mapping
+from datetime import timedelta
+from typing import TYPE_CHECKING, Final
+
+from meshkit_chaos.errors import HistoryProblem, UsageError
+from meshkit_chaos.history.file_store import check_file_size, is_safe_name
+from meshkit_chaos.history.outage_retry import NO_RETRY, HistoryUnavailable, Retry
+
+if TYPE_CHECKING:
+    from obstore.store import RetryConfig, S3Store
+
+SCHEME: Final = "s3://"
+_RETRIES: Final[RetryConfig] = {"max_retries": 5, "retry_timeout": timedelta(seconds=60)}
+_TRANSIENT_ERROR: Final = re.compile(r"HTTP error|status code: (?:5\d\d|408|429)")
+"""Matches obstore's messages for no response, and for a response that means "try again later"."""
+
+
+class BucketStore:
+    """A file store at ``s3://bucket/prefix``. The prefix may be empty."""
+
+    def __init__(self, url: str, *, retry: Retry = NO_RETRY) -> None:
+        bucket, _, prefix = url.removeprefix(SCHEME).partition("/")
+        if not bucket:
+            raise UsageError(f"{url} does not name a bucket", hint="for example, s3://my-bucket/chaos")
+        self._url = url.rstrip("/")
+        self._retry = retry
+        self._added: set[str] = set()
+        self._store = _open_bucket(bucket, prefix.strip("/"))
+
+    @property
+    def where(self) -> str:
+        return self._url
+
+    def names(self, below: str = "") -> frozenset[str]:
+        import obstore  # noqa: PLC0415  # optional dependency
+
+        with self._told("listed"):
+            pages = obstore.list(self._store, below or None)
+            return frozenset(item["path"] for page in pages for item in page if is_safe_name(item["path"]))
+
+    def read(self, name: str) -> bytes:
+        import obstore  # noqa: PLC0415  # optional dependency
+
+        with self._told(f"read ({name})"):
+            answer = obstore.get(self._store, name)
+            check_file_size(answer.meta["size"], f"{self._url}/{name}")
+            return bytes(answer.bytes())
+
+    def add(self, files: Mapping[str, bytes]) -> int:
+        return sum(self._retry(self._add, name, data) for name, data in sorted(files.items()))
+
+    def _add(self, name: str, data: bytes) -> bool:
+        """Upload one file unless it exists, and return whether it was uploaded."""
+        import obstore  # noqa: PLC0415  # optional dependency
+        from obstore.exceptions import AlreadyExistsError  # noqa: PLC0415  # optional dependency
+
+        if name in self._added and self._exists(name):  # avoid uploading the file twice
+            return False
+        with self._told(f"written ({name})"):
+            try:
+                obstore.put(self._store, name, data, mode="create", use_multipart=False)
+            except AlreadyExistsError:
+                return False
+        self._added.add(name)
+        return True
+
+    def _exists(self, name: str) -> bool:
+        try:
+            with self._told("asked"):
+                self._store.head(name)
+        except HistoryProblem:
+            return False
+        return True
+
+    def remove(self, name: str) -> None:
+        import obstore  # noqa: PLC0415  # optional dependency
+
+        with self._told(f"removed ({name})"):
+            obstore.delete(self._store, name)
+
+    @contextlib.contextmanager
+    def _told(self, action: str) -> Iterator[None]:
+        """Convert obstore errors into HistoryProblem, or HistoryUnavailable if they are transient.
+
+        ``action`` completes the message "cannot be …".
+        """
+        from obstore.exceptions import BaseError  # noqa: PLC0415  # optional dependency
+
+        try:
+            yield
+        except (BaseError, FileNotFoundError, PermissionError) as error:
+            cause = " ".join(str(error).partition("Debug source:")[0].split())[:300]
+            problem = HistoryUnavailable if _TRANSIENT_ERROR.search(str(error)) else HistoryProblem
+            raise problem(
+                f"{self._url} cannot be {action}: {cause}",
+                hint="check AWS_ENDPOINT, AWS_REGION, AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, and that the bucket exists",
+            ) from error
+
+
+def _open_bucket(bucket: str, prefix: str) -> S3Store:
+    """Open an obstore client for a bucket. Raises HistoryProblem if obstore is not installed."""
+    try:
+        from obstore.store import S3Store  # noqa: PLC0415  # optional dependency
+    except ImportError as error:
+        raise HistoryProblem(
+            "a history in a bucket needs obstore, which is not installed",
+            hint="install the extra meshkit-chaos[s3]",
+        ) from error
+    return S3Store(bucket, prefix=prefix or None, retry_config=_RETRIES)

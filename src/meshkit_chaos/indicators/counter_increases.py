@@ -1,0 +1,306 @@
+"""The increase of counters between consecutive rounds, for event indicators.
+
+Counters are tracked per series, so that a member that a fault stopped does not look like a decrease. If a reset may have lost
+counts, the increase is only a lower bound. Nothing raises: an increase that cannot be determined is None, with a reason.
+
+With an external server, a round has new samples for only some members. The last increase of each other member applies until its
+next sample, because no new sample does not mean an increase of 0.
+"""
+
+from __future__ import annotations
+
+import math
+
+from msgspec import Struct
+from msgspec.structs import replace
+
+from meshkit_chaos.faults import CATALOGUE
+from meshkit_chaos.indicators.counter_bounds import (
+    Increase,
+    IntervalBounds,
+    ReadTiming,
+    StaggeredBounds,
+    bound_per_interval,
+    bound_staggered_sum,
+    recent_increases,
+)
+from meshkit_chaos.indicators.journal_facts import JournalFacts
+from meshkit_chaos.indicators.round_completeness import (
+    ExportTracker,
+    expected_absent_members,
+    explain_incomplete_round,
+    restarted_during,
+    unavailable_during,
+)
+from meshkit_chaos.journal.record import FaultWindow
+from meshkit_chaos.journal.samples import Round
+from meshkit_chaos.promql import (
+    EvaluationError,
+    EvaluationSettings,
+    Evaluator,
+    NoData,
+    Sample,
+    SeriesLike,
+    Storage,
+    Vector,
+    to_single_number,
+)
+from meshkit_chaos.promql.empty_results import explain_empty
+from meshkit_chaos.promql.series import Labels, label
+from meshkit_chaos.promql.series_selection import latest_sample
+
+_Spans = tuple[tuple[int, int], ...]
+
+
+class CounterSpan(Struct, frozen=True, kw_only=True):
+    """The counters' total increase between two rounds. If it is unknown, ``increase`` is None and ``reason`` is set.
+
+    ``doubt`` is why the true increase may be larger. ``rose`` holds the time ranges in which the increase can have happened.
+    """
+
+    tick: int
+    start: int
+    end: int
+    increase: float | None
+    reason: str = ""
+    doubt: str = ""
+    rose: _Spans = ()
+    per_interval: IntervalBounds = IntervalBounds(0, 0, 0)
+    staggered: StaggeredBounds | None = None
+
+
+class _Step(Struct, frozen=True):
+    """The increase of one series between its last two samples. ``recent`` adds earlier ones to fill one interval."""
+
+    rise: float
+    doubt: str
+    when: _Spans
+    recent: tuple[Increase, ...]
+    rise_before: float = 0
+
+
+class _SeriesState(Struct, frozen=True):
+    """The last observation of a counter series.
+
+    ``sampled`` is the sample's timestamp, and ``since`` is the earliest time that its value can be from. ``unbroken_since`` is
+    when the series last appeared or decreased.
+    """
+
+    value: float
+    sampled: int
+    read: ReadTiming
+    since: int
+    unbroken_since: int
+    step: _Step | None
+
+
+class _RoundCounters(Struct, frozen=True):
+    """The counter values of one round by series, or the ``reason`` why they are unknown.
+
+    ``held`` names the members that a fault made unavailable, and ``lack`` describes an expected counter that is missing.
+    """
+
+    round: Round
+    values: dict[Labels, float]
+    reason: str
+    held: frozenset[str]
+    lack: str = ""
+
+
+class CounterTracker:
+    """A tracker of counter increases from round to round, oldest first. ``every`` is the interval in ns.
+
+    Without ``exports``, a counter that disappears although its member responds is ignored.
+    """
+
+    def __init__(self, evaluator: Evaluator, exports: ExportTracker | None, *, every: int) -> None:
+        self._evaluator, self._exports, self._every = evaluator, exports, every
+        self._earlier: _RoundCounters | None = None
+        self._since = 0
+        self._last: dict[Labels, _SeriesState] = {}
+        self._selections = {selection: one.offset_ns for one, selection in evaluator.selections.items()}
+
+    def at(self, storage: Storage, a_round: Round, facts: JournalFacts, *, since: int) -> CounterSpan | None:
+        """Process the next round, and return the increase since the previous one; None for the first round.
+
+        ``since`` is the earliest time that the round's values can be from.
+        """
+        later = _read_counters(storage, self._evaluator, a_round, facts.windows)
+        if self._exports is not None:
+            later = replace(later, lack=self._exports.describe_missing(storage, a_round, facts))
+        instants = self._sample_times(storage, a_round.tick)
+        durations = {label(one.labels, "member"): one for one in storage.named("scrape_duration_seconds")}
+        for labels, value in later.values.items():
+            last, sampled = self._last.get(labels), instants.get(labels, a_round.tick)
+            if last is not None and last.sampled == sampled:
+                self._last[labels] = replace(last, value=value, since=since)
+                continue
+            read = _read_timing(a_round, sampled, durations.get(label(labels, "member")))
+            followed = self._is_continuous(labels, later, facts)
+            step = self._compute_step(labels, later, facts, read, continuous=followed)
+            unbroken_since = last.unbroken_since if last is not None and followed and value >= last.value else a_round.end
+            self._last[labels] = _SeriesState(value, sampled, read, since, unbroken_since, step)
+        earlier, self._earlier, self._since = self._earlier, later, since
+        steps = [step for labels in later.values if (step := self._last[labels].step) is not None]
+        if earlier is None:
+            return None
+        seen = (self._last[labels] for labels in later.values)
+        rises = [(one.sampled, one.step.recent, one.step.rise_before) for one in seen if one.step is not None]
+        return replace(_build_span(earlier, later, steps), staggered=bound_staggered_sum(rises, every=self._every))
+
+    def _sample_times(self, storage: Storage, tick: int) -> dict[Labels, int]:
+        """Return the timestamp of each series' newest sample at ``tick``."""
+        return {
+            series.labels: newest[0]
+            for selection, offset in self._selections.items()
+            for _, series in selection.matching_series(storage)
+            if (newest := latest_sample(series, tick - offset, self._evaluator.settings)) is not None
+        }
+
+    def _is_continuous(self, labels: Labels, later: _RoundCounters, facts: JournalFacts) -> bool:
+        """Return whether a series was present in the previous round, and no undetected restart has ended since."""
+        if self._earlier is None or labels not in self._earlier.values:
+            return False
+        last, end = self._last[labels], later.round.end
+        ended = (one for one in facts.windows if one.reverted is not None and last.read.earliest < one.reverted <= end)
+        unnoticed = tuple(
+            one for one in ended if last.unbroken_since < one.intended and (one.restarts or _always_stops_members(one))
+        )
+        return not last.value or label(labels, "member") not in restarted_during(unnoticed, last.since, end)
+
+    def _compute_step(
+        self, labels: Labels, later: _RoundCounters, facts: JournalFacts, read: ReadTiming, *, continuous: bool
+    ) -> _Step | None:
+        """Return the increase of one series since its previous sample; None if there is nothing to compare with."""
+        earlier, last = self._earlier, self._last.get(labels)
+        if earlier is None or (earlier.reason and last is None):
+            return None
+        rise, doubt = _series_increase(labels, later.values[labels], last, later, facts.windows, continuous=continuous)
+        when: _Spans = ((self._since, later.round.end),)
+        if last is not None and (earlier.reason or not continuous):
+            unseen, kept = (min(last.since, self._since), later.round.end), 0 < last.value <= later.values[labels]
+            when = _counting_periods(label(labels, "member"), *unseen, facts.windows, counter_kept=kept)
+        if last is None or not self._every:
+            return _Step(rise, doubt, when, (Increase(rise),))
+        recent = recent_increases(rise, last.read, read, last.step.recent if last.step else (), every=self._every)
+        return _Step(rise, doubt, when, recent, last.step.rise if last.step else rise)
+
+
+def _read_timing(a_round: Round, sampled: int, durations: SeriesLike | None) -> ReadTiming:
+    """Return when a sample was read from its member, and how long that took.
+
+    Directly scraped samples have the time of the tick, and a server's samples have the start time of its scrape.
+    """
+    if sampled == a_round.tick <= a_round.start:
+        return ReadTiming(a_round.start, a_round.start + a_round.stalled, a_round.took)
+    found = latest_sample(durations, sampled, EvaluationSettings()) if durations is not None else None
+    seconds = found[1] if found is not None and math.isfinite(found[1]) else 0
+    return ReadTiming(sampled, sampled, round(seconds * 10**9))
+
+
+def _always_stops_members(window: FaultWindow) -> bool:
+    """Return whether a fault always stops its members. Others, such as a clock jump, restart one only if it crashed."""
+    return window.fault in CATALOGUE and CATALOGUE[window.fault].silences
+
+
+def _counting_periods(member: str, since: int, until: int, windows: tuple[FaultWindow, ...], *, counter_kept: bool) -> _Spans:
+    """Return the time ranges in which a member can have incremented a counter while it was not observed.
+
+    A new process counts from its start. A paused one also reports what it counted between its last scrape and the pause, and so
+    does one that may have kept its counter across a restart (``counter_kept``).
+    """
+    for window in windows:
+        if member not in window.members or not window.silences or not since <= window.intended <= until:
+            continue
+        if window.restarts:
+            return ((since if counter_kept else window.intended, until),)
+        back = window.revert_intended
+        if _always_stops_members(window) and back is not None and back <= until:
+            replaced = not counter_kept and member in restarted_during((window,), since, until)
+            return ((back, until),) if replaced else ((since, window.acted or back), (back, until))
+    return ((since, until),)
+
+
+def _read_counters(storage: Storage, evaluator: Evaluator, a_round: Round, windows: tuple[FaultWindow, ...]) -> _RoundCounters:
+    """Evaluate the counter query in one round, and return the values by series or the reason why they are unknown."""
+    unavailable = expected_absent_members(windows, a_round)
+    if reason := explain_incomplete_round(a_round, unavailable):
+        return _RoundCounters(a_round, {}, reason, unavailable)
+    try:
+        found = evaluator.at(storage, a_round.tick)
+    except EvaluationError as error:
+        return _RoundCounters(a_round, {}, f"the query cannot be evaluated: {error}", unavailable)
+    samples = found.samples if isinstance(found, Vector) else (Sample((), found.value),)
+    for sample in samples:
+        if isinstance(value := to_single_number(Vector((sample,))), NoData):
+            return _RoundCounters(a_round, {}, value.reason, unavailable)
+    if not samples:
+        cause = explain_empty(evaluator, evaluator.query.root, storage, a_round.tick)
+        return _RoundCounters(a_round, {}, f"the query returned nothing: {cause}", unavailable)
+    # Only the stored labels identify the member that a counter belongs to.
+    stored = {
+        labels: series.labels
+        for selection in evaluator.selections.values()
+        for labels, series in selection.matching_series(storage)
+    }
+    return _RoundCounters(a_round, {stored.get(labels, labels): value for labels, value in samples}, "", unavailable)
+
+
+def _build_span(earlier: _RoundCounters, later: _RoundCounters, steps: list[_Step]) -> CounterSpan:
+    """Sum the increases of all series between two rounds, and collect the reasons why the sum may be too low."""
+    start, end = earlier.round.start, later.round.end
+    if reason := later.reason or earlier.reason:
+        return CounterSpan(tick=later.round.tick, start=start, end=end, increase=None, reason=reason)
+    increase, doubts = sum((step.rise for step in steps), 0.0), [step.doubt for step in steps]
+    lack = later.lack or earlier.lack
+    doubts += [
+        lack or _describe_vanished_counter(labels, later.held) for labels in earlier.values.keys() - later.values.keys()
+    ] or [lack]
+    doubt = "; ".join(sorted(set(filter(None, doubts))))
+    rises = [step for step in steps if step.rise]
+    bounds = [bound_per_interval(step.recent) for step in steps]
+    return CounterSpan(
+        tick=later.round.tick,
+        start=start,
+        end=end,
+        increase=increase,
+        doubt=doubt,
+        rose=tuple(sorted({span for step in rises for span in step.when})),
+        per_interval=IntervalBounds(*(sum(one[bound] for one in bounds) for bound in range(3))),
+    )
+
+
+def _series_increase(
+    labels: Labels,
+    value: float,
+    last: _SeriesState | None,
+    later: _RoundCounters,
+    windows: tuple[FaultWindow, ...],
+    *,
+    continuous: bool,
+) -> tuple[float, str]:
+    """Return how much one series rose since it was last seen, and why that is uncertain (empty if it is not).
+
+    ``continuous`` is true if the series was present in the previous round.
+    """
+    if last is None:
+        return value, ""  # counters are often created with their first event
+    before, seen = last.value, last.since
+    end = later.round.end
+    member = label(labels, "member")
+    if value >= before and (continuous or member not in restarted_during(windows, seen, end)):
+        return value - before, ""
+    if 0 < before <= value:
+        return (
+            value - before,
+            f"{member} was restarted, and its counter went from {before:g} to {value:g}, or from 0 to {value:g}",
+        )
+    if member in unavailable_during(windows, seen, end):
+        return value, ""  # the fault restarted the process, so it counts from zero
+    return value, f"the counter of {member or 'the system'} was reset from {before:g} to {value:g}"
+
+
+def _describe_vanished_counter(labels: Labels, unavailable: frozenset[str]) -> str:
+    """Return a message that a counter disappeared; empty if a fault made its member unavailable."""
+    member = label(labels, "member")
+    return "" if member in unavailable else f"a counter of {member or 'the system'} disappeared"

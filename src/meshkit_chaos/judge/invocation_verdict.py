@@ -1,0 +1,151 @@
+"""Combines the verdicts of an invocation's runs into one verdict.
+
+Any failure gives ``fail``. Otherwise, any other non-pass, or having nothing to evaluate, gives ``inconclusive``. An announced
+scenario without a result is reported as missing, and an unannounced run cannot make up for it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from typing import Protocol
+
+from msgspec import structs
+
+from meshkit_chaos.judge.failure_attribution import annotate_with_blame, attribute_failures
+from meshkit_chaos.judge.fault_free_runs import FAULT_FREE_ID
+from meshkit_chaos.judge.repeat_decision import combine_runs
+from meshkit_chaos.judge.verdict import EnvironmentName, InvocationVerdict, Repetition, Verdict, VerdictName
+from meshkit_chaos.scenario.model import Repeats
+from meshkit_chaos.text_formatting import format_count, format_list
+
+_WORST_FIRST: tuple[EnvironmentName, ...] = ("dirty", "unknown", "clean", "untouched")
+
+
+class AnnouncedScenario(Protocol):
+    """A scenario that an invocation announced in its log before running it."""
+
+    @property
+    def id(self) -> str:
+        """The scenario's id."""
+        ...
+
+    @property
+    def title(self) -> str:
+        """The scenario's title."""
+        ...
+
+    @property
+    def repeats(self) -> Repeats:
+        """The scenario's repeat plan."""
+        ...
+
+    @property
+    def severity(self) -> str:
+        """The severity of a failure of the scenario."""
+        ...
+
+    @property
+    def owner(self) -> str:
+        """The scenario's owner."""
+        ...
+
+    @property
+    def sought(self) -> bool:
+        """Whether the invocation searches for the scenario's worst injection offset."""
+        ...
+
+
+def build_invocation_verdict(
+    invocation: str,
+    announced: Sequence[AnnouncedScenario],
+    runs: Sequence[Verdict],
+    *,
+    subject: Mapping[str, str],
+    controls: Sequence[Verdict] = (),
+) -> InvocationVerdict:
+    """Combine the verdicts of all runs into verdicts for each announced scenario and for the whole invocation.
+
+    ``runs`` are in the order in which they ran. ``controls`` are used only to determine whether faults caused the failures.
+    """
+    scenarios = tuple(
+        combine_runs(
+            one.id,
+            [run for run in runs if run.scenario == one.id],
+            one.repeats,
+            title=one.title,
+            severity=one.severity,
+            owner=one.owner,
+            offset_search=one.sought,
+        )
+        for one in announced
+    )
+    scenarios += tuple(_unannounced_results(runs, {one.id for one in announced}))
+    verdict, sentence = _overall_verdict(scenarios)
+    scenarios = tuple(_add_blame(one, runs, controls) for one in scenarios)
+    blames = {one.scenario: one.blame for one in scenarios}
+    return InvocationVerdict(
+        invocation=invocation,
+        verdict=verdict,
+        environment=worst_environment_state((*runs, *controls)),
+        sentence=sentence,
+        subject=dict(subject),
+        scenarios=scenarios,
+        runs=tuple(annotate_with_blame(run, blames.get(run.scenario, ())) for run in runs),
+        what_if=any(run.what_if for run in runs),
+        controls=tuple(controls),
+    )
+
+
+def _add_blame(result: Repetition, runs: Sequence[Verdict], controls: Sequence[Verdict]) -> Repetition:
+    """Add to a scenario's result whether the faults caused its failures, according to the control runs.
+
+    The sentence of a failed scenario reports that too. The sentence of a passed scenario without faults notes that it had none.
+    """
+    own_runs = [run for run in runs if run.scenario == result.scenario]
+    blame = attribute_failures(own_runs, [run for run in controls if run.scenario == result.scenario])
+    if not blame:
+        alone = next((found.sentence for run in own_runs for found in run.findings if found.id == FAULT_FREE_ID), "")
+        return structs.replace(result, sentence=f"{result.sentence}; {alone}") if alone and result.verdict == "pass" else result
+    counting = [
+        entry.sentence for entry in blame if result.verdict == "fail" and result.objectives.get(entry.objective) == "fail"
+    ]
+    return structs.replace(result, blame=blame, sentence="; ".join((result.sentence, *counting[:1])))
+
+
+def _unannounced_results(runs: Sequence[Verdict], announced: set[str]) -> list[Repetition]:
+    """Return results for scenarios that ran unannounced. They never pass, because other runs may be missing."""
+    out = []
+    for scenario in dict.fromkeys(run.scenario for run in runs if run.scenario not in announced):
+        its_runs = [run for run in runs if run.scenario == scenario]
+        out.append(
+            Repetition(
+                scenario=scenario,
+                title=its_runs[0].title,
+                verdict="fail" if any(run.verdict == "fail" for run in its_runs) else "inconclusive",
+                sentence="this run is not listed in the invocation's log",
+                runs=tuple(run.run for run in its_runs),
+            )
+        )
+    return out
+
+
+def _overall_verdict(scenarios: Sequence[Repetition]) -> tuple[VerdictName, str]:
+    """Combine the results of the scenarios into one verdict and a summary sentence."""
+    failed = [one.scenario for one in scenarios if one.verdict == "fail"]
+    other = [one.scenario for one in scenarios if one.verdict not in ("pass", "fail")]
+    if not scenarios:
+        return "inconclusive", "nothing was evaluated, because no scenario was selected"
+    total = format_count(len(scenarios), "scenario")
+    if failed:
+        more = f", {len(other)} had no conclusive result" if other else ""
+        return "fail", f"{len(failed)} of {total} failed ({format_list(failed)}){more}"
+    if other:
+        return "inconclusive", f"{len(other)} of {total} had no conclusive result ({format_list(other)})"
+    flaky = [one.scenario for one in scenarios if one.flaky]
+    return "pass", f"{total} passed" + (f", flaky: {format_list(flaky)}" if flaky else "")
+
+
+def worst_environment_state(runs: Sequence[Verdict]) -> EnvironmentName:
+    """Return the worst state in which any run left its environment, or ``untouched`` if there are no runs."""
+    left = {run.environment for run in runs}
+    return next((name for name in _WORST_FIRST if name in left), "untouched")

@@ -1,0 +1,238 @@
+"""Mutation testing for objectives: distorts a recorded run's samples in memory, and evaluates them again.
+
+An objective that still passes although its indicator never recovered, vanished or never moved is a defect of the scenario: its
+query or limits do not measure what they claim. Samples are distorted, not verdicts, so the query is tested too. The record
+itself is unchanged.
+
+A mutation changes the series that the indicator's query selects, from the injection or revert that the objective counts from
+(for ``stay``, within its phase). Bad values are found by trial: those of the last bad round, then zero, huge, rising and absent
+values.
+"""
+
+from __future__ import annotations
+
+import math
+from bisect import bisect_left
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass, replace
+from typing import Final, Literal
+
+from meshkit_chaos.indicators import JournalFacts
+from meshkit_chaos.journal.record import Record, phase_spans
+from meshkit_chaos.journal.samples import Samples
+from meshkit_chaos.judge.indicator_series import sampling_interval, series_of
+from meshkit_chaos.judge.measurement_origins import find_main_origin
+from meshkit_chaos.judge.objectives import judge_objective
+from meshkit_chaos.judge.verdict import VerdictName
+from meshkit_chaos.promql import STALE, PromQLError, Series, is_stale, parser
+from meshkit_chaos.promql.label_view import PrometheusView
+from meshkit_chaos.scenario.model import Scenario
+from meshkit_chaos.slo import Indicator, Objective
+
+MutationName = Literal["never recovers", "recovers late", "vanishes", "is NaN", "stays flat", "is not sampled"]
+MUTATIONS: Final[dict[MutationName, str]] = {
+    "never recovers": "the indicator turns bad at the injection or revert and stays bad (for stay: during the whole phase)",
+    "recovers late": "the indicator is bad until just after the limit (does not apply to stay)",
+    "vanishes": "the indicator's series disappear at the injection or revert",
+    "is NaN": "the indicator's series are NaN from the injection or revert onwards",
+    "stays flat": "the indicator's series keep their values from before the fault",
+    "is not sampled": "sampling stops at the injection or revert, as if the monitoring had crashed",
+}
+_LATE_ROUNDS: Final = 3
+_HUGE: Final = 1e6
+_RISE_PER_SECOND: Final = 1e4
+_MAX_GOOD_SHARE: Final = 0.5  # a range query takes a while to turn bad
+Distortion = Callable[[Series, int, float], float | None]
+"""A function from (series, time, recorded value) to the replacement value, or None for no sample.
+
+The recorded value is the staleness marker where the series had no sample.
+"""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Mutant:
+    """The result of evaluating one objective under one mutation. ``must``: a pass would be a defect of the scenario."""
+
+    objective: str
+    mutation: MutationName
+    verdict: VerdictName
+    sentence: str
+    must: bool
+
+    @property
+    def survives(self) -> bool:
+        """Whether the objective still passes under a mutation that it should have detected."""
+        return self.must and self.verdict == "pass"
+
+
+@dataclass(frozen=True, slots=True)
+class _Period:
+    """The half-open time range in which samples are distorted."""
+
+    begin: int
+    end: int
+
+    def contains(self, t: int) -> bool:
+        return self.begin <= t < self.end
+
+
+def evaluate_mutants(record: Record, *, scenario: Scenario | None = None) -> Iterator[Mutant]:
+    """Yield the result of every applicable mutation for each non-informational objective that passed."""
+    started = record.started
+    if started is None:
+        return
+    chosen = scenario or started.plan.scenario
+    for objective in chosen.objectives:
+        indicator = next((known for known in chosen.indicators if known.name == objective.indicator), None)
+        if objective.informational or indicator is None or judge_objective(record, objective, chosen).verdict != "pass":
+            continue
+        for name, changed in _mutate_record(record, objective, indicator):
+            finding = judge_objective(changed, objective, chosen)
+            yield Mutant(
+                objective=objective.id,
+                mutation=name,
+                verdict=finding.verdict,
+                sentence=finding.sentence,
+                must=name != "stays flat" or (objective.type.measures == "time" and objective.disturbance == "required"),
+            )
+
+
+def _mutate_record(record: Record, objective: Objective, indicator: Indicator) -> Iterator[tuple[MutationName, Record]]:
+    """Yield each applicable mutation for an objective, with a copy of the record that has the distorted samples."""
+    period = _mutation_period(record, objective)
+    if period is None:
+        return
+    yield "never recovers", _make_bad(record, indicator, period)
+    late = _late_recovery_period(record, objective, indicator, period)
+    if late is not None:
+        yield "recovers late", _make_bad(record, indicator, late)
+    yield "vanishes", _distort_record(record, indicator, period, _where_present(lambda _t, _value: None))
+    yield "is NaN", _distort_record(record, indicator, period, _where_present(lambda _t, _value: math.nan))
+    flat = _Period(_fault_start(record, objective, period), period.end)
+    yield "stays flat", _distort_record(record, indicator, flat, _repeat_value_before(flat.begin))
+    yield "is not sampled", _drop_rounds(record, indicator, period)
+
+
+def _mutation_period(record: Record, objective: Objective) -> _Period | None:
+    """Return the period to distort: the phase of a ``stay`` objective, or everything after the injection or revert."""
+    last = record.entries[-1].t + 1
+    if objective.type.measures == "share":
+        spans = [span for span in phase_spans(record) if span.phase == objective.during]
+        return _Period(spans[0].start, spans[-1].end) if spans else None
+    act = find_main_origin(record, objective)
+    return None if isinstance(act, str) else _Period(act.begun, last)
+
+
+def _fault_start(record: Record, objective: Objective, period: _Period) -> int:
+    """Return when the objective's fault was intended, or the start of ``period`` for a ``stay`` objective."""
+    act = find_main_origin(record, objective) if objective.type.measures == "time" else ""
+    return period.begin if isinstance(act, str) else act.since
+
+
+def _late_recovery_period(record: Record, objective: Objective, indicator: Indicator, period: _Period) -> _Period | None:
+    """Return the part of ``period`` that ends a few rounds after the objective's limit, or None without a limit."""
+    act = find_main_origin(record, objective) if objective.type.measures == "time" else ""
+    if isinstance(act, str) or objective.within is None:
+        return None
+    until = act.acknowledged + objective.within.ns + _LATE_ROUNDS * sampling_interval(record, indicator)
+    return _Period(period.begin, min(until, period.end))
+
+
+def _make_bad(record: Record, indicator: Indicator, period: _Period) -> Record:
+    """Return the record under the first distortion that makes the indicator bad during the period.
+
+    If none does, use the first one that leaves it good: an objective that passes there can never fail.
+    """
+    known = None
+    changed = record
+    for distortion in _candidate_distortions(record, indicator, period):
+        changed = _distort_record(record, indicator, period, distortion)
+        states = [point.state for point in series_of(changed, indicator) if period.begin <= point.start < period.end]
+        if states and states[-1] == "bad" and states.count("good") <= _MAX_GOOD_SHARE * len(states):
+            return changed
+        if known is None and states and states[-1] == "good":
+            known = changed
+    return known or changed
+
+
+def _candidate_distortions(record: Record, indicator: Indicator, period: _Period) -> Iterator[Distortion]:
+    """Yield distortions that may make an indicator bad: its last bad values, then zero, huge, rising and absent."""
+    bad = [point.tick for point in series_of(record, indicator) if point.state == "bad"]
+    if bad and indicator.kind == "state":
+        inside = [tick for tick in bad if period.contains(tick)]
+        yield _repeat_value_at((inside or bad)[-1])
+    yield _where_present(lambda _t, _value: 0.0)
+    yield _where_present(lambda _t, _value: _HUGE)
+    yield _where_present(lambda t, value: value + _RISE_PER_SECOND * (t - period.begin) / 1e9)
+    yield _where_present(lambda _t, _value: None)
+
+
+def _where_present(transform: Callable[[int, float], float | None]) -> Distortion:
+    """Return a distortion that applies ``transform`` to (time, value) only where the series has a sample."""
+    return lambda _series, t, recorded: None if is_stale(recorded) else transform(t, recorded)
+
+
+def _repeat_value_at(tick: int) -> Distortion:
+    """Return a distortion that repeats each series' value at ``tick``, or its absence at that time."""
+    return lambda series, _t, _recorded: _value_at(series, tick)
+
+
+def _repeat_value_before(before: int) -> Distortion:
+    """Return a distortion that repeats each series' last value before a time, or its absence."""
+    last: dict[int, float] = {}
+
+    def last_value(series: Series, _t: int, _recorded: float) -> float | None:
+        """Return the series' cached last value before the cut-off, or None if it had none."""
+        if id(series) not in last:
+            past = [found for time, found in zip(series.times, series.values, strict=True) if time < before]
+            last[id(series)] = past[-1] if past else STALE
+        return None if is_stale(last[id(series)]) else last[id(series)]
+
+    return last_value
+
+
+def _value_at(series: Series, tick: int) -> float | None:
+    """Return the value of a series at exactly ``tick``, or None if it is missing or stale."""
+    index = bisect_left(series.times, tick)
+    present = index < len(series.times) and series.times[index] == tick
+    return series.values[index] if present and not is_stale(series.values[index]) else None
+
+
+def _distort_record(record: Record, indicator: Indicator, period: _Period, distortion: Distortion) -> Record:
+    """Return a copy of the record in which the series that the indicator's query selects are distorted."""
+    try:
+        query = parser(indicator.query)
+    except PromQLError:
+        return record
+    ticks = tuple(a_round.tick for a_round in record.samples.rounds.get(indicator.source, ()) if period.contains(a_round.tick))
+    view = PrometheusView(query, JournalFacts(record.entries).scrape_config)
+
+    def is_selected(candidate: Series) -> bool:
+        """Return whether a selector of the query matches the series."""
+        return any(view.selects(selector, candidate.labels) for selector in query.selectors)
+
+    series = {
+        name: tuple(_distort_series(one, ticks, period, distortion) if is_selected(one) else one for one in group)
+        for name, group in record.samples.series.items()
+    }
+    return replace(record, samples=Samples(rounds=record.samples.rounds, series=series))
+
+
+def _distort_series(series: Series, ticks: Sequence[int], period: _Period, distortion: Distortion) -> Series:
+    """Return a copy of a series whose values in the period are replaced at each of ``ticks``."""
+    recorded = dict(zip(series.times, series.values, strict=True))
+    changed = {time: found for time, found in recorded.items() if not period.contains(time)}
+    for tick in ticks:
+        new = distortion(series, tick, recorded.get(tick, STALE))
+        changed[tick] = STALE if new is None else new
+    times = tuple(sorted(changed))
+    return Series(series.labels, times, tuple(changed[time] for time in times))
+
+
+def _drop_rounds(record: Record, indicator: Indicator, period: _Period) -> Record:
+    """Return a copy of the record without the rounds of the indicator's source during the period."""
+    rounds = {
+        source: tuple(one for one in group if source != indicator.source or not period.contains(one.tick))
+        for source, group in record.samples.rounds.items()
+    }
+    return replace(record, samples=Samples(rounds=rounds, series=record.samples.series))

@@ -1,0 +1,406 @@
+"""Evaluates ``converge`` and ``recover`` objectives by comparing the estimated recovery time with the limit.
+
+An upper bound within the limit passes, and a lower bound over it fails. Everything else is inconclusive: a limit inside the
+interval, an indicator that never saw the fault, missing rounds, or a missing injection or revert.
+"""
+
+from __future__ import annotations
+
+import math
+import re
+from collections.abc import Sequence
+from dataclasses import replace
+from typing import Final
+
+from msgspec import structs
+
+from meshkit_chaos.faults import CATALOGUE
+from meshkit_chaos.indicators import IndicatorPoint
+from meshkit_chaos.journal.record import Record
+from meshkit_chaos.judge.indicator_series import describe_bad_values, missing_metrics_hint, to_readings
+from meshkit_chaos.judge.injection_windows import find_injections
+from meshkit_chaos.judge.measurement_origins import (
+    Origin,
+    build_recovery_query,
+    find_later_actions,
+    find_origins,
+    observed_points,
+    steps_left_to_others,
+)
+from meshkit_chaos.judge.measurement_windows import LaterActions, estimate_in_window, is_interrupted
+from meshkit_chaos.judge.recovery_time_estimator import (
+    MeasuredInterval,
+    NoOutageSeen,
+    Reading,
+    RecoveryQuery,
+    estimate_recovery,
+    required_sampling_interval,
+)
+from meshkit_chaos.judge.runner_stalls import injection_overrun, revert_delay
+from meshkit_chaos.judge.verdict import Finding, Measurement, VerdictName, worst_verdict
+from meshkit_chaos.slo import Indicator, Objective
+from meshkit_chaos.text_formatting import (
+    format_count,
+    format_duration,
+    format_interval,
+    format_list,
+    format_lower_bound,
+    format_upper_bound,
+)
+
+_DURATION: Final = re.compile(r"[\d.]+m?s\b")
+"""Matches durations, so that reasons that differ only in a duration are listed once."""
+
+HOLD_LONGER: Final = "hold the fault longer to see whether the system recovers by itself"
+
+
+def judge_recovery_time(
+    record: Record, objective: Objective, indicator: Indicator, objectives: Sequence[Objective] = ()
+) -> Finding:
+    """Evaluate one ``converge`` or ``recover`` objective. The worst result over its injections or reverts counts."""
+    if objective.within is None:
+        return objective_finding(objective, "inconclusive", f"objective {objective.id} has no limit", hint="add `within` to it")
+    origins = find_origins(record, objective, objectives)
+    result = _judge_origins(record, objective, indicator, origins, objectives)
+    if result.verdict == "pass" and (left_out := steps_left_to_others(record, objective, objectives)):
+        note = f"{format_list(left_out)} is not evaluated here, because another objective names it in `after`"
+        return structs.replace(result, sentence=f"{result.sentence}; {note}")
+    return result
+
+
+def _judge_origins(
+    record: Record, objective: Objective, indicator: Indicator, origins: Sequence[Origin | str], objectives: Sequence[Objective]
+) -> Finding:
+    """Evaluate an objective from each injection or revert that it counts from, and return the worst finding."""
+    skipped = [act for act in origins if not isinstance(act, str) and _was_interrupted(record, objective, indicator, act)]
+    origins = tuple(act for act in origins if act not in skipped)
+    results = [_judge_origin(record, objective, indicator, origin=act, objectives=objectives) for act in origins]
+    if len(results) == 1 or all(one.measured is None for one in results):
+        return _mention_skipped(results[0], skipped)
+    optional = structs.replace(objective, disturbance="optional")  # the indicator saw another fault, so it works
+    results = [
+        one if one.measured is not None else _judge_origin(record, optional, indicator, origin=act, objectives=objectives)
+        for one, act in zip(results, origins, strict=True)
+    ]
+    verdict = worst_verdict(one.verdict for one in results)
+    decisive = max((one for one in results if one.verdict == verdict), key=_worst_case_time)
+    names = format_list(act.name for act in origins if not isinstance(act, str))
+    return _mention_skipped(_add_hint(decisive, f"evaluated after each of {names}; the worst result counts"), skipped)
+
+
+def _was_interrupted(record: Record, objective: Objective, indicator: Indicator, origin: Origin) -> bool:
+    """Return whether the fault was repeated within the limit, as with a flapping link, leaving no time to recover.
+
+    That is no excuse if the plan left enough time and a slow injection, such as a draining member, used it up.
+    """
+    if origin.repetition is None or origin.restart:
+        return False
+    readings = to_readings(observed_points(record, indicator), indicator.band)
+    query = build_recovery_query(record, objective, indicator, origin)
+    return is_interrupted(
+        readings, replace(query, limit=query.limit - injection_overrun(record, origin.node)), origin.repetition
+    )
+
+
+def _mention_skipped(result: Finding, skipped: Sequence[Origin]) -> Finding:
+    """Add a note to a finding that names the injections that were repeated before the indicator had recovered."""
+    if not skipped:
+        return result
+    nodes = format_list(origin.node for origin in skipped)
+    return structs.replace(
+        result, sentence=f"{result.sentence}; it had not recovered from {nodes} when the fault was injected again"
+    )
+
+
+def _add_hint(result: Finding, hint: str) -> Finding:
+    return structs.replace(result, hint="; ".join(filter(None, [result.hint, hint])))
+
+
+def _worst_case_time(result: Finding) -> float:
+    """Return the upper bound of a finding's recovery time for sorting: infinity if unbounded, and -1 if unmeasured."""
+    if result.measured is None:
+        return -1
+    return math.inf if result.measured.hi is None else result.measured.hi
+
+
+def _judge_origin(
+    record: Record, objective: Objective, indicator: Indicator, *, origin: Origin | str, objectives: Sequence[Objective]
+) -> Finding:
+    """Evaluate an objective's recovery time from one injection or revert.
+
+    If ``origin`` is a string, it explains why there is none, and the finding is inconclusive.
+    """
+    if isinstance(origin, str):
+        return objective_finding(
+            objective, "inconclusive", f"the recovery time of {objective.indicator} cannot be measured: {origin}"
+        )
+    points = observed_points(record, indicator)
+    later = find_later_actions(record, origin, objective, objectives)
+    windowed = estimate_in_window(
+        to_readings(points, indicator.band), build_recovery_query(record, objective, indicator, origin), later
+    )
+    answer, question, instants = windowed.answer, windowed.question, windowed.readings
+    if isinstance(answer, NoOutageSeen):
+        return _no_outage_finding(record, objective, indicator, origin=origin, answer=answer, points=points)
+    if objective.type.starts_at == "injection" and answer.measurement.lo:
+        delay = revert_delay(record, origin.acknowledged, origin.acknowledged + answer.measurement.lo)
+        answer = replace(answer, measurement=structs.replace(answer.measurement, lo=answer.measurement.lo - delay))
+    relapsed = question.cut_short and any(point.state == "bad" and point.end > question.ended for point in points)
+    result = _measured_finding(objective, origin, answer, query=question, points=points, relapsed=relapsed)
+    if result.verdict == "inconclusive" and windowed.ambiguous:
+        result = structs.replace(
+            result, sentence=f"{result.sentence}; part of that time may be due to a later injection or revert"
+        )
+    if result.verdict == "fail":
+        since, until = answer.measurement.window
+        values = describe_bad_values((point for point in points if point.start >= since and point.end <= until), indicator)
+        result = structs.replace(result, hint="; ".join(filter(None, [values, result.hint])))
+    if objective.type.starts_at == "injection" and indicator.kind == "state" and result.verdict != "fail":
+        result = structs.replace(
+            result, sentence=result.sentence + _describe_recovery_by_revert(record, origin, answer.measurement, instants)
+        )
+    if result.verdict == "pass" and origin.ready:
+        result = _account_for_readiness(
+            result,
+            origin,
+            build_recovery_query(record, objective, indicator, origin),
+            to_readings(points, indicator.band),
+            later,
+        )
+    if result.verdict == "pass" or objective.flaps == "allowed" or not answer.measurement.flaps:
+        return result
+    first = estimate_recovery(instants, replace(question, flaps_allowed=True))
+    return structs.replace(result, sentence=result.sentence + _describe_first_recovery(first, answer.measurement))
+
+
+def _account_for_readiness(
+    passed: Finding, origin: Origin, query: RecoveryQuery, readings: Sequence[Reading], later: LaterActions
+) -> Finding:
+    """Make a pass inconclusive if the indicator was good only while the restarted member was still starting.
+
+    A query does not count a member that is not ready. If the member became ready only after the limit, add a note.
+    """
+    starting = origin.ready - origin.acknowledged
+    if query.flaps_allowed and starting > query.every:
+        onset = max(query.onset_within, starting + 2 * query.every)
+        answer = estimate_in_window(readings, replace(query, onset_within=onset), later).answer
+        if not isinstance(answer, NoOutageSeen) and compare_with_limit(answer.measurement) != "pass":
+            sentence = (
+                f"it is not known whether {passed.indicator} recovered in time: it was good while the member was starting, "
+                f"and bad again by the time that the member was ready, {format_duration(starting)} after {origin.name}"
+            )
+            hint = "remove `flaps: allowed`, or set `onset_within` to more than the member needs to start"
+            measured = structs.replace(answer.measurement, lo=passed.measured.lo if passed.measured else 0)
+            return structs.replace(passed, verdict="inconclusive", sentence=sentence, hint=hint, measured=measured)
+    if starting <= query.limit:
+        return passed
+    note = f"the member itself was ready only after {format_duration(starting)}, which this indicator does not show"
+    return structs.replace(passed, sentence=f"{passed.sentence}; {note}")
+
+
+def objective_finding(
+    objective: Objective,
+    verdict: VerdictName,
+    sentence: str,
+    *,
+    hint: str = "",
+    evidence: tuple[int, ...] = (),
+    measured: Measurement | None = None,
+) -> Finding:
+    """Build a finding about an objective."""
+    return Finding(
+        about="objective",
+        id=objective.id,
+        verdict=verdict,
+        sentence=sentence,
+        hint=hint,
+        evidence=evidence,
+        indicator=objective.indicator,
+        informational=objective.informational,
+        measured=measured,
+    )
+
+
+def _no_outage_finding(
+    record: Record,
+    objective: Objective,
+    indicator: Indicator,
+    *,
+    origin: Origin,
+    answer: NoOutageSeen,
+    points: tuple[IndicatorPoint, ...],
+) -> Finding:
+    """Build the inconclusive finding for an indicator that never showed the fault."""
+    if not answer.instants:
+        sentence = f"{indicator.name} has no samples after {origin.name}"
+    else:
+        rounds = format_count(answer.instants, "sample")
+        unknown = f", {answer.unknown} of them unknown" if answer.unknown else ""
+        sentence = f"{indicator.name} did not see the fault: none of {rounds} after {origin.name} was bad{unknown}"
+    reasons = describe_unknown_reasons(points, answer.window)
+    near = missing_metrics_hint(record, indicator.query)
+    hint = "; ".join(filter(None, [reasons and f"unknown because {reasons}", near and f"query {indicator.query!r}: {near}"]))
+    if not hint:
+        hint = (
+            f"an outage shorter than {format_duration(answer.resolution)} cannot be detected; sample more often, or set "
+            "`disturbance: "
+            "optional` if the fault need not cause an outage"
+        )
+    return objective_finding(objective, "inconclusive", sentence, hint=hint, evidence=origin.seqs)
+
+
+def _measured_finding(
+    objective: Objective,
+    origin: Origin,
+    answer: MeasuredInterval,
+    *,
+    query: RecoveryQuery,
+    points: tuple[IndicatorPoint, ...],
+    relapsed: bool,
+) -> Finding:
+    """Build the finding for a measured recovery time. ``relapsed``: the indicator turned bad after its window ended."""
+    measurement = answer.measurement
+    verdict = compare_with_limit(measurement)
+    sentence = _describe_recovery(objective, origin, answer, verdict)
+    notes = [_describe_flaps(measurement, objective)] if measurement.flaps else []
+    if relapsed:
+        notes.append("a later outage is attributed to a later injection or revert")
+    hints = ["; ".join(notes)] if verdict != "inconclusive" else [_explain_inconclusive(answer, query, points), *notes]
+    return objective_finding(
+        objective, verdict, sentence, hint="; ".join(filter(None, hints)), evidence=origin.seqs, measured=measurement
+    )
+
+
+def compare_with_limit(measurement: Measurement) -> VerdictName:
+    """Compare a measured time with its limit: ``pass`` if certainly within it, ``fail`` if certainly over it.
+
+    An interval that contains the limit, or has no upper bound and starts within it, is inconclusive.
+    """
+    if measurement.lo > measurement.limit:
+        return "fail"
+    if measurement.hi is not None and measurement.hi <= measurement.limit:
+        return "pass"
+    return "inconclusive"
+
+
+def _describe_recovery(objective: Objective, origin: Origin, answer: MeasuredInterval, verdict: VerdictName) -> str:
+    """Return the sentence that reports a measured recovery time and its limit."""
+    measurement = answer.measurement
+    name, limit = objective.indicator, f"limit {format_duration(measurement.limit)}"
+    if measurement.hi is None:
+        return _describe_unbounded_recovery(name, origin, answer, limit)
+    if measurement.hi == 0:
+        return f"{name} recovered before {origin.name} ({limit})"
+    if not answer.seen and not measurement.lo:
+        longest = format_upper_bound(measurement.hi)
+        return f"{name} stayed good after {origin.name}: there was no outage longer than {longest} ({limit})"
+    if verdict == "fail":
+        return (
+            f"{name} recovered {format_interval(measurement.lo, measurement.hi)} after {origin.name}, over the limit of "
+            f"{format_duration(measurement.limit)}"
+        )
+    return f"{name} recovered {format_interval(measurement.lo, measurement.hi)} after {origin.name} ({limit})"
+
+
+def _describe_unbounded_recovery(name: str, origin: Origin, answer: MeasuredInterval, limit: str) -> str:
+    """Return the sentence that reports a recovery time without an upper bound, and why it has none."""
+    measurement = answer.measurement
+    more = f"more than {format_lower_bound(measurement.lo)}"
+    match answer.censored:
+        case "bad":
+            return (
+                f"{name} had not recovered {format_lower_bound(measurement.lo)} after {origin.name}, when observation ended "
+                f"({limit})"
+            )
+        case "unsettled" if not measurement.lo:
+            return f"observation ended before {name} had stayed good for the settle time after {origin.name} ({limit})"
+        case "unsettled":
+            return (
+                f"{name} took {more} to recover after {origin.name}; it was good when observation ended, but had not stayed "
+                "good "
+                f"for the settle time ({limit})"
+            )
+        case "unknown":
+            return (
+                f"{name} took {more} to recover after {origin.name}; the exact time is unknown, because later samples are "
+                f"unusable ({limit})"
+            )
+        case _:
+            return f"{name} was not observed for long enough after {origin.name}: it took {more} to recover ({limit})"
+
+
+def _describe_recovery_by_revert(record: Record, origin: Origin, measurement: Measurement, readings: Sequence[Reading]) -> str:
+    """Return a note if the indicator was still bad when the fault's revert began, or else an empty string.
+
+    In that case, it is unknown whether the system recovers by itself.
+    """
+    window = next((one for one in find_injections(record) if one.node == origin.name), None)
+    revert_start = window.revert_intended if window is not None else None
+    if window is None or revert_start is None or measurement.recovered is None or measurement.recovered[1] <= revert_start:
+        return ""
+    before = [one.state for one in readings if one.start >= origin.since and one.end <= revert_start and one.state != "unknown"]
+    if before[-1:] != ["bad"] or (window.fault in CATALOGUE and CATALOGUE[window.fault].momentary):
+        return ""
+    when = "but only after" if measurement.recovered[0] >= revert_start else "possibly only after"
+    return f", {when} the revert had started, {format_duration(revert_start - origin.begun)} after the injection; {HOLD_LONGER}"
+
+
+def _describe_first_recovery(first: MeasuredInterval | NoOutageSeen, last: Measurement) -> str:
+    """Return a note on when the indicator first recovered before it flapped, or an empty string.
+
+    A user who saw that recovery would doubt the final time alone. ``flaps: allowed`` is not suggested if it stayed bad in the
+    end.
+    """
+    if isinstance(first, NoOutageSeen) or first.measurement.hi is None or first.measurement.hi > last.lo:
+        return ""
+    between = format_interval(first.measurement.lo, first.measurement.hi)
+    passed = last.hi is not None and compare_with_limit(first.measurement) == "pass"
+    advice = "; set `flaps: allowed` to measure the first recovery instead" if passed else ""
+    return f"; it first recovered after {between}, but went bad again{advice}"
+
+
+def _describe_flaps(measurement: Measurement, objective: Objective) -> str:
+    accepted = ", which the objective allows" if objective.flaps == "allowed" else ""
+    return f"it went bad again {format_count(measurement.flaps, 'time')} after recovering{accepted}"
+
+
+def _explain_inconclusive(answer: MeasuredInterval, query: RecoveryQuery, points: tuple[IndicatorPoint, ...]) -> str:
+    """Return a hint on why a recovery time is inconclusive, and what would decide it."""
+    measurement = answer.measurement
+    if answer.late_onset:
+        return (
+            "the first outage came after the indicator had been good for the settle time, and `flaps: allowed` does not "
+            "count such an outage; if the fault can take that long to have an effect, set `onset_within`"
+        )
+    if measurement.hi is None and answer.censored == "short":
+        watched = query.origin[1] + query.watched - measurement.window[1]
+        return f"observation ended {format_duration(max(0, watched))} too early for a verdict"
+    if answer.unknown:
+        reasons = describe_unknown_reasons(points, measurement.window) or "samples are missing"
+        return f"{format_count(answer.unknown, 'sample')} unknown because {reasons}"
+    if measurement.hi is None:
+        return (
+            "observation ended before a recovery was seen; if the run was interrupted, run it again, or else observe for longer"
+        )
+    window = [point for point in points if point.end >= query.since]
+    longest = max((point.end - point.tick for point in window), default=0) if query.kind == "state" else 0
+    action_time = query.origin[1] - query.origin[0]
+    needed = required_sampling_interval(measurement, fixed=longest + action_time)
+    if needed is not None and needed >= query.every:
+        return "samples around the recovery were late or missing; run it again"
+    if needed is None:
+        return (
+            f"sampling more often would not give a verdict: one scrape took up to {format_duration(longest)}, and the "
+            "injection or revert "
+            f"itself took {format_duration(action_time)}"
+        )
+    return (
+        f"sampling every {format_duration(needed)} or faster may give a verdict (the interval is now "
+        f"{format_duration(query.every)})"
+    )
+
+
+def describe_unknown_reasons(points: tuple[IndicatorPoint, ...], window: tuple[int, int]) -> str:
+    """List the first few distinct reasons why points in a time window are unknown."""
+    inside = [point for point in points if point.state == "unknown" and point.end >= window[0] and point.start <= window[1]]
+    return format_list({_DURATION.sub("", point.reason): point.reason for point in inside}.values())

@@ -1,0 +1,498 @@
+"""Evaluates ``stay`` objectives: for how much of a phase an indicator was outside its threshold.
+
+The length of an outage is an interval. It lasted at least from the first bad sample to the last, and at most from the good
+sample before to the good one after. An outage first seen after the phase is attributed to the injection or revert at that time;
+without one, it may have begun in the phase.
+
+A counter only shows between which two scrapes it rose. Its outage lasted at least from the end of the first such span to the
+start of the last, and at most for all of them.
+
+Outages no longer than ``tolerate`` do not count, but are still reported. Unknown time cannot hide anything: a pass must hold if
+all of it was bad, and a failure if all of it was good. A phase without a known good round never passes.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass
+from itertools import groupby, pairwise
+from typing import NamedTuple
+
+from msgspec import structs
+
+from meshkit_chaos.indicators import IndicatorPoint
+from meshkit_chaos.journal import events as ev
+from meshkit_chaos.journal.record import PhaseSpan, Record, fault_windows, phase_spans
+from meshkit_chaos.judge.indicator_series import describe_bad_values, effective_kind, missing_metrics_hint, sampling_interval
+from meshkit_chaos.judge.measurement_origins import observed_points
+from meshkit_chaos.judge.recovery_objectives import describe_unknown_reasons, objective_finding
+from meshkit_chaos.judge.recovery_time_estimator import LONGEST_SPAN_ROUNDS
+from meshkit_chaos.judge.run_outcome import outcome_of
+from meshkit_chaos.judge.stay_phase_spans import find_phase_spans
+from meshkit_chaos.judge.verdict import Finding, Share, VerdictName
+from meshkit_chaos.plan.plan_graph import HoldNode, UntilNode
+from meshkit_chaos.slo import Goodness, Indicator, IndicatorKind, Objective
+from meshkit_chaos.text_formatting import format_duration, format_interval, format_share
+
+_GAP_ROUNDS = 1.5  # beyond this a round is missing
+_TOLERATED_ROUNDS = 2  # a clean handover within one round can show no leader or two
+_MS = 10**6
+
+
+@dataclass(frozen=True, slots=True)
+class SampleSpan:
+    """The period that one sample represents, up to the next sample.
+
+    ``sampled`` runs from the sample's first request to its last response. If it is None, the state applies to the whole period.
+    """
+
+    start: int
+    end: int
+    state: Goodness
+    read_load: tuple[int, int] | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class _Outage:
+    """Consecutive bad or doubtful sample spans, with the shortest (``least``) and longest (``most``) possible extent."""
+
+    start: int
+    end: int
+    least: tuple[int, int]
+    most: tuple[int, int]
+    unknown: bool
+    unfinished: bool
+
+
+class _Outages(NamedTuple):
+    """An indicator's outages: those that were ``bad``, and the ``doubtful`` ones that were bad or unknown."""
+
+    bad: tuple[_Outage, ...]
+    doubtful: tuple[_Outage, ...]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Tolerance:
+    """The rule for which outages are ignored: those up to ``given`` ns long or, by default, up to two rounds."""
+
+    given: int | None
+    every: int
+
+    def is_certainly_exceeded(self, outage: _Outage) -> bool:
+        """Return whether an outage was certainly longer than is tolerated."""
+        if self.given is None:
+            return self._exceeds_default(outage)
+        return self.given == 0 or outage.least[1] - outage.least[0] > self.given
+
+    def is_possibly_exceeded(self, outage: _Outage) -> bool:
+        """Return whether an outage may have been longer than is tolerated."""
+        if outage.unfinished:  # it may never end
+            return True
+        longest = outage.most[1] - outage.most[0]
+        if self.given is None:  # one unknown round can cover a long time if its requests were sent late
+            return self._exceeds_default(outage) or (
+                outage.unknown and longest > (_TOLERATED_ROUNDS + _GAP_ROUNDS) * self.every
+            )
+        return longest > self.given
+
+    def _exceeds_default(self, outage: _Outage) -> bool:
+        """Return whether an outage was seen for more than the two rounds that are tolerated by default."""
+        return outage.end - outage.start > _TOLERATED_ROUNDS * self.every
+
+
+def judge_stay(record: Record, objective: Objective, indicator: Indicator) -> Finding:
+    """Evaluate one ``stay`` objective.
+
+    If a runner stall may have moved the boundary of its phase, the verdict must hold either way.
+    """
+    spans = find_phase_spans(record, objective.during)
+    result = judge_stay_over(spans, record, objective, indicator)
+    if result.verdict == "fail" and result.share is not None and _may_fit_the_planned_phase(record, objective, result.share):
+        sentence = (
+            f"{result.sentence}; but the run ended early, and that time may be within the allowed share of the planned phase"
+        )
+        return structs.replace(result, verdict="inconclusive", sentence=sentence)
+    if (
+        result.verdict == "inconclusive"
+        or (unstalled := find_phase_spans(record, objective.during, without_stalls=True)) == spans
+    ):
+        return result
+    other = judge_stay_over(unstalled, record, objective, indicator)
+    if other.verdict == result.verdict:
+        return result
+    sentence = (
+        f"it is not known whether {indicator.name} stayed good during {objective.during}: that depends on exactly when an "
+        "injection or revert took effect, which the runner could not measure precisely enough"
+    )
+    return structs.replace(other, verdict="inconclusive", sentence=sentence, hint="run it again on a less busy machine")
+
+
+def _may_fit_the_planned_phase(record: Record, objective: Objective, share: Share) -> bool:
+    """Return whether the bad time may exceed the allowed share only because the run ended early.
+
+    The plan limits the length of the hold phase only.
+    """
+    if not share.allowed or objective.during == "baseline" or record.started is None or outcome_of(record) == "completed":
+        return False
+    aborted = record.first(ev.AbortDecided)
+    entered = {span.phase for span in phase_spans(record) if aborted is None or span.start < aborted[0].t}
+    if {"settle": "verify", "verify": "teardown"}.get(objective.during or "", "settle") in entered:
+        return False
+    done = {event.node for _, event in record.of(ev.HoldDone)} | {event.node for _, event in record.of(ev.ConditionDone)}
+    left = [node for node in record.started.plan.nodes if isinstance(node, HoldNode | UntilNode) and node.id not in done]
+    longest = share.observed + sum((node.lasting if isinstance(node, HoldNode) else node.timeout).ns for node in left)
+    return objective.during != "hold" or share.least <= share.allowed * longest
+
+
+def judge_stay_over(spans: Sequence[PhaseSpan], record: Record, objective: Objective, indicator: Indicator) -> Finding:
+    """Evaluate a ``stay`` objective over the given time spans, which need not be those of its phase."""
+    if not spans:
+        return objective_finding(
+            objective, "inconclusive", f"{indicator.name} was not evaluated, because the run has no {objective.during} phase"
+        )
+    points = _mask_revert_rounds(record, observed_points(record, indicator))
+    every = sampling_interval(record, indicator)
+    tolerance = Tolerance(given=_tolerated_ns(objective, indicator.kind), every=every)
+    kind = effective_kind(indicator)
+    cells = _pad_with_unknown(tuple(build_sample_spans(points, every, kind)), spans, every)
+    outages = _find_counter_outages(points, cells, spans, every) if kind == "event" else _find_state_outages(cells)
+    share = _compute_share(
+        cells, outages, spans, tolerance=tolerance, allowed=objective.allowed.value, action_times=_action_times(record)
+    )
+    good = any(_belongs_to_phase(point, span, kind) for point in points if point.state == "good" for span in spans)
+    within = [point for point in points if any(point.end >= span.start and point.start <= span.end for span in spans)]
+    tolerated = _tolerated_time(outages, spans, tolerance=tolerance)
+    verdict = share_verdict(share, any_good=good or tolerated[1] > 0)  # a tolerated outage was seen to end
+    result = _build_stay_finding(
+        record, objective, indicator, verdict=verdict, share=share, tolerated=tolerated, points=within, spans=spans
+    )
+    return (
+        _downgrade_if_stale(result, record, objective, within, tolerance) if verdict == "pass" and kind == "state" else result
+    )
+
+
+def _downgrade_if_stale(
+    passed: Finding, record: Record, objective: Objective, points: Sequence[IndicatorPoint], tolerance: Tolerance
+) -> Finding:
+    """Make a pass inconclusive if its values were old enough to hide an outage.
+
+    Rounds repeat the value of a slow recording rule or scrape job, so this can happen although no round is missing.
+    """
+    age = max((point.tick - point.start for point in points if point.state == "good"), default=0)
+    usual = _TOLERATED_ROUNDS * tolerance.every
+    if record.first(ev.SourceDescribed) is None or age <= max(tolerance.given or 0, usual) + usual:
+        return passed
+    sentence = (
+        f"it is not known whether {passed.indicator} stayed good during {objective.during}: its values were up to "
+        f"{format_duration(age)} "
+        "old, so an outage of that length could have been missed"
+    )
+    hint = (
+        "the indicator reads a recording rule or a scrape job that is slower than `every`: query the members' own series, "
+        "or raise `tolerate`"
+    )
+    return structs.replace(passed, verdict="inconclusive", sentence=sentence, hint=hint)
+
+
+def _action_times(record: Record) -> list[int]:
+    """Return the times at which injections and reverts began. A restart has no revert."""
+    windows = fault_windows(record)
+    undos = (window.revert_intended for window in windows if not window.restarts)
+    return [*(window.intended for window in windows), *filter(None, undos)]
+
+
+def _mask_revert_rounds(record: Record, points: Sequence[IndicatorPoint]) -> Sequence[IndicatorPoint]:
+    """Mark a single good round between bad ones as unknown if it overlaps the start of a revert.
+
+    Such a round mixes responses from before and after the revert, so it must not split an outage in two.
+    """
+    undos = [undo for window in fault_windows(record) if (undo := window.revert_intended) is not None]
+    known = list(points)
+    for index in range(1, len(points) - 1):
+        before, point, after = points[index - 1 : index + 2]
+        if (before.state, point.state, after.state) == ("bad", "good", "bad") and any(
+            point.start < undo < point.end for undo in undos
+        ):
+            known[index] = structs.replace(
+                point, state="unknown", reason="its sample combines responses from before and after a revert"
+            )
+    return known
+
+
+def _tolerated_ns(objective: Objective, kind: IndicatorKind) -> int | None:
+    """Return the tolerated outage length in ns, or None for the default of two rounds.
+
+    An event is over in one round however bad it was, so by default none is tolerated.
+    """
+    if objective.tolerate is not None:
+        return objective.tolerate.ns
+    return 0 if kind == "event" else None
+
+
+def _belongs_to_phase(point: IndicatorPoint, span: PhaseSpan, kind: IndicatorKind) -> bool:
+    """Return whether a point is evidence about a phase. The value of a rule that was evaluated earlier is not."""
+    return span.start <= (point.start if kind == "state" else point.tick) and point.tick <= span.end
+
+
+def build_sample_spans(points: Sequence[IndicatorPoint], every: int, kind: IndicatorKind) -> Iterator[SampleSpan]:
+    """Yield the period that each point represents, and unknown periods where rounds are missing."""
+    for earlier, later in pairwise(points):
+        if kind == "event":  # a counter's state applies to all the time since the earlier round
+            yield SampleSpan(earlier.tick, later.tick, later.state)
+            continue
+        missing = later.tick - earlier.tick > _GAP_ROUNDS * every
+        until = earlier.tick + every if missing else later.tick
+        yield SampleSpan(earlier.tick, until, earlier.state, (earlier.start, earlier.end))
+        if missing:
+            yield SampleSpan(until, later.tick, "unknown")
+    if points and kind == "state":
+        last = points[-1]
+        yield SampleSpan(last.tick, last.tick + every, last.state, (last.start, last.end))
+
+
+def bad_share(points: Sequence[IndicatorPoint], span: PhaseSpan, *, every: int, kind: IndicatorKind) -> float:
+    """Return the fraction of a phase in which an indicator was bad, with each sample lasting until the next."""
+    bad = sum(_overlap(cell.start, cell.end, span) for cell in build_sample_spans(points, every, kind) if cell.state == "bad")
+    return bad / (span.end - span.start) if span.end > span.start else 0.0
+
+
+def _find_state_outages(samples: Sequence[SampleSpan]) -> _Outages:
+    """Group the sample spans of a state indicator into bad outages and bad-or-unknown outages."""
+    return _Outages(
+        bad=tuple(_group_outages(samples, lambda cell: cell.state == "bad")),
+        doubtful=tuple(_group_outages(samples, lambda cell: cell.state != "good")),
+    )
+
+
+def _find_counter_outages(
+    points: Sequence[IndicatorPoint], samples: Sequence[SampleSpan], spans: Sequence[PhaseSpan], every: int
+) -> _Outages:
+    """Find the outages of a counter indicator.
+
+    Any time in which an increase may have occurred is doubtful. Only an increase that lies inside the phase is certain.
+    """
+    possible = [when for point in points if point.state != "good" for when in point.rose or ((point.start, point.end),)]
+    possible += [(cell.start, cell.end) for cell in samples if cell.state == "unknown"]
+    union = _merge_intervals(possible)
+    ongoing = union[-1:] if samples[-1].state != "good" else []
+    doubtful = tuple(_Outage(*when, (0, 0), when, unknown=False, unfinished=when in ongoing) for when in union)
+    return _Outages(bad=tuple(_burst_outage(burst, spans) for burst in _group_bursts(points, every)), doubtful=doubtful)
+
+
+def _group_bursts(points: Sequence[IndicatorPoint], every: int) -> Iterator[list[IndicatorPoint]]:
+    """Yield groups of consecutive bad points. An unusually long span stands alone, because it may hide a break."""
+    burst: list[IndicatorPoint] = []
+    for earlier, point in zip([*points[:1], *points], points, strict=False):
+        alone = point.tick - earlier.tick > _GAP_ROUNDS * every or point.end - point.start > LONGEST_SPAN_ROUNDS * every
+        if burst and (alone or point.state != "bad"):
+            yield burst
+            burst = []
+        if point.state == "bad" and alone:
+            yield [point]
+        elif point.state == "bad":
+            burst.append(point)
+    if burst:
+        yield burst
+
+
+def _burst_outage(points: Sequence[IndicatorPoint], spans: Sequence[PhaseSpan]) -> _Outage:
+    """Convert a group of consecutive bad counter points to an outage with its shortest and longest extent."""
+    first, last = min(point.end for point in points), max(point.start for point in points)
+    most = (min(point.start for point in points), points[-1].end)
+    inside = [
+        point
+        for point in points
+        if point.rose and all(_total_overlap(*when, spans) == when[1] - when[0] for when in point.rose)
+    ]
+    if not inside:
+        least = (first, first)
+    elif _total_overlap(first, last, spans):
+        least = (first, last)
+    else:
+        least = (inside[0].end - 1, inside[0].end)
+    return _Outage(*most, least, most, unknown=False, unfinished=False)
+
+
+def _merge_intervals(intervals: Sequence[tuple[int, int]]) -> list[tuple[int, int]]:
+    """Merge overlapping (start, end) intervals, and return them sorted."""
+    union: list[tuple[int, int]] = []
+    for start, end in sorted(intervals):
+        if union and start <= union[-1][1]:
+            union[-1] = (union[-1][0], max(union[-1][1], end))
+        else:
+            union.append((start, end))
+    return union
+
+
+def measure_state_share(
+    samples: Sequence[SampleSpan], spans: Sequence[PhaseSpan], *, tolerance: Tolerance, allowed: float
+) -> Share:
+    """Measure for how much of the given phases a state indicator was bad or unknown."""
+    padded = _pad_with_unknown(samples, spans, tolerance.every)
+    return _compute_share(padded, _find_state_outages(padded), spans, tolerance=tolerance, allowed=allowed)
+
+
+def _compute_share(
+    samples: Sequence[SampleSpan],
+    outages: _Outages,
+    spans: Sequence[PhaseSpan],
+    *,
+    tolerance: Tolerance,
+    allowed: float,
+    action_times: Sequence[int] | None = None,
+) -> Share:
+    """Compute the observed, bad and unknown time within the phases.
+
+    An outage's full length decides whether it is tolerated, but only its part inside a phase is counted. ``action_times`` are
+    when injections and reverts began; None means that one ends each phase.
+    """
+
+    def may_begin_in(outage: _Outage, span: PhaseSpan) -> bool:
+        """Return whether an outage may have begun in a phase, and not with a later injection or revert."""
+        caused_later = action_times is None or any(outage.most[0] <= act <= outage.least[0] for act in action_times)
+        return outage.start < span.end or not caused_later
+
+    seen = tuple(_group_outages(samples, lambda cell: cell.state == "bad"))
+    counted = [stretch for stretch in outages.bad if tolerance.is_certainly_exceeded(stretch)]
+    perhaps = [stretch for stretch in outages.doubtful if tolerance.is_possibly_exceeded(stretch)]
+    return Share(
+        observed=sum(_total_overlap(cell.start, cell.end, spans) for cell in samples),
+        bad=sum(_total_overlap(one.start, one.end, spans) for one in seen if tolerance.is_possibly_exceeded(one)),
+        unknown=sum(_total_overlap(cell.start, cell.end, spans) for cell in samples if cell.state == "unknown"),
+        longest=max((_overlap(one.start, one.end, span) for one in seen for span in spans), default=0),
+        allowed=allowed,
+        least=sum(_total_overlap(*one.least, spans) for one in counted),
+        most=sum(_overlap(*one.most, span) for one in perhaps for span in spans if may_begin_in(one, span)),
+    )
+
+
+def _tolerated_time(outages: _Outages, spans: Sequence[PhaseSpan], *, tolerance: Tolerance) -> tuple[int, int]:
+    """Return the lower and upper bound of the time in tolerated outages within the phases, in ns."""
+    left = [one for one in outages.bad if not tolerance.is_possibly_exceeded(one) and _total_overlap(one.start, one.end, spans)]
+    return sum(_total_overlap(*one.least, spans) for one in left), sum(_total_overlap(*one.most, spans) for one in left)
+
+
+def share_verdict(share: Share, *, any_good: bool) -> VerdictName:
+    """Return ``fail`` if the bad time certainly exceeds the allowed share, and ``pass`` if it certainly does not.
+
+    A pass also needs a good sample. Anything else is inconclusive.
+    """
+    if share.observed <= 0:
+        return "inconclusive"
+    if share.least > share.allowed * share.observed:
+        return "fail"
+    return "pass" if any_good and share.most <= share.allowed * share.observed else "inconclusive"
+
+
+def _pad_with_unknown(samples: Sequence[SampleSpan], spans: Sequence[PhaseSpan], every: int) -> tuple[SampleSpan, ...]:
+    """Add unknown time where a phase began before the first round or ended after the last one."""
+    first, last = (samples[0].start, samples[-1].end) if samples else (spans[-1].end, spans[-1].end)
+    before = spans[0].start
+    after = spans[-1].end
+    head = [SampleSpan(before, first, "unknown")] if first - before > _GAP_ROUNDS * every or not samples else []
+    tail = [SampleSpan(last, after, "unknown")] if after - last > _GAP_ROUNDS * every else []
+    return (*head, *samples, *tail)
+
+
+def _group_outages(samples: Sequence[SampleSpan], predicate: Callable[[SampleSpan], bool]) -> Iterator[_Outage]:
+    """Yield an outage for each group of consecutive sample spans that satisfy ``predicate``."""
+    before: SampleSpan | None = None
+    groups = [(wanted, list(group)) for wanted, group in groupby(samples, key=predicate)]
+    for index, (wanted, group) in enumerate(groups):
+        if wanted:
+            after = groups[index + 1][1][0] if index + 1 < len(groups) else None
+            yield _build_outage(group, before, after)
+        before = group[-1]
+
+
+def _build_outage(samples: Sequence[SampleSpan], before: SampleSpan | None, after: SampleSpan | None) -> _Outage:
+    """Build an outage from consecutive sample spans. The spans ``before`` and ``after`` bound its longest extent."""
+    first, last = samples[0], samples[-1]
+    least = (first.read_load[1] if first.read_load else first.start, last.read_load[0] if last.read_load else last.end)
+    if least[1] <= least[0]:  # a single sample only shows that it was bad for an instant
+        least = (least[1], least[1] + 1)
+    return _Outage(
+        start=first.start,
+        end=last.end,
+        least=least,
+        unknown=any(cell.state == "unknown" for cell in samples),
+        unfinished=after is None,
+        most=(
+            before.read_load[0] if before is not None and before.read_load else first.start,
+            after.read_load[1] if after is not None and after.read_load else last.end,
+        ),
+    )
+
+
+def _total_overlap(start: int, end: int, spans: Sequence[PhaseSpan]) -> int:
+    """Return how much of the interval from ``start`` to ``end`` lies within the phases, in ns."""
+    return sum(_overlap(start, end, span) for span in spans)
+
+
+def _overlap(start: int, end: int, span: PhaseSpan) -> int:
+    """Return how much of the interval from ``start`` to ``end`` lies within one phase, in ns."""
+    return max(0, min(end, span.end) - max(start, span.start))
+
+
+def _format_bad_time(share: Share) -> str:
+    """Format the bad time that counts against a ``stay`` objective, as an interval if no time is unknown."""
+    if share.unknown:  # the upper bound includes unknown time, which is reported separately
+        return format_duration(share.bad)
+    return (
+        format_interval(share.least - share.least % _MS, min(share.most, share.observed)) if share.most else format_duration(0)
+    )
+
+
+def _describe_share(share: Share, tolerated_ns: tuple[int, int], *, during: str) -> tuple[str, str]:
+    """Return two phrases: how long the indicator was bad, including tolerated time, and the allowed share."""
+    bad, allowed = _format_bad_time(share), f"({format_share(share.allowed)} allowed)"
+    if not tolerated_ns[1]:
+        return f"bad for {bad} of {during}", allowed
+    tolerated = format_interval(tolerated_ns[0] - tolerated_ns[0] % _MS, min(tolerated_ns[1], share.observed))
+    if bad == format_duration(0):
+        return f"bad for {tolerated} of {during}, which `tolerate` allows", allowed
+    return f"bad for {bad} of {during}, and for {tolerated} more, which `tolerate` allows", allowed
+
+
+def _build_stay_finding(
+    record: Record,
+    objective: Objective,
+    indicator: Indicator,
+    *,
+    verdict: VerdictName,
+    share: Share,
+    tolerated: tuple[int, int],
+    points: Sequence[IndicatorPoint],
+    spans: Sequence[PhaseSpan],
+) -> Finding:
+    """Build the finding of a ``stay`` objective, with its explanation and hints."""
+    name, during = indicator.name, objective.during
+    if not points:
+        sentence = f"{name} has no samples during {during}"
+    else:
+        bad, allowed = _describe_share(share, tolerated, during=f"{format_duration(share.observed)} during {during}")
+        unknown = f", unknown for {format_duration(share.unknown)}" if share.unknown else ""
+        longest = f", longest outage {format_duration(share.longest)}" if indicator.kind == "state" else ""
+        if longest and objective.tolerate is not None and 0 < share.longest <= objective.tolerate.ns:
+            longest = f", as part of a longer outage that extended beyond {during}"
+        sentence = {
+            "pass": f"{name} stayed good: {bad} {allowed}{unknown}",
+            "fail": f"{name} did not stay good: {bad} {allowed}{longest}",
+        }.get(verdict, f"it is not known whether {name} stayed good: {bad}{unknown} {allowed}")
+    reasons = describe_unknown_reasons(tuple(points), (spans[0].start, spans[-1].end))
+    hints = [values] if verdict == "fail" and (values := describe_bad_values(points, indicator)) else []
+    hints += [f"unknown because {reasons}"] if reasons and verdict == "inconclusive" else []
+    if verdict == "inconclusive" and (all_points := observed_points(record, indicator)) and all_points[-1].state == "bad":
+        hints.append(f"{name} was still bad when the run ended, so the length of that outage is unknown")
+    if verdict == "inconclusive" and any(point.rose for point in points):
+        hints.append("a counter shows only that it rose between two scrapes; scrape more often to narrow down the time")
+    if tolerated[1] and objective.tolerate is None:
+        hints.append("by default, an outage of two samples is tolerated; set `tolerate: 0s` to tolerate none")
+    if verdict == "inconclusive" and (near := missing_metrics_hint(record, indicator.query)):
+        hints.append(f"query {indicator.query!r}: {near}")
+    if verdict == "inconclusive" and points and not hints:
+        hints.append(
+            "the samples are too far apart to show whether the limit was met; unless the runner was stalled, sample more often"
+        )
+    result = objective_finding(objective, verdict, sentence, hint="; ".join(hints), evidence=tuple(span.seq for span in spans))
+    return structs.replace(result, share=share)

@@ -1,0 +1,148 @@
+"""Grafana annotations that mark each fault from its injection to its revert.
+
+Annotations are derived from journal entries and posted in the background. An annotation gets its end time only when the fault
+is reverted, so a crash leaves it open. Grafana cannot affect a run: a failed write is only reported, once for each cause.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import json
+from collections.abc import Callable
+from contextlib import AbstractAsyncContextManager
+from dataclasses import dataclass
+from typing import Final
+
+from meshkit_chaos.errors import CannotRun
+from meshkit_chaos.journal import events as ev
+from meshkit_chaos.measure.server_session import ServerSession
+from meshkit_chaos.measure.source_api import RequestFailure
+
+TAG: Final = "meshkit-chaos"
+_NS_PER_MS: Final = 10**6
+_MAX_RETRY_DELAY_S: Final = 1.5
+_MAX_ATTEMPTS: Final = 3
+_RETRY_DELAY_S: Final = 0.3
+
+Connect = Callable[[], AbstractAsyncContextManager[ServerSession]]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class _OpenMark:
+    """A queued request to create the annotation of a fault step. ``at`` is Unix time in ms."""
+
+    node: str
+    at: int
+    text: str
+    tags: tuple[str, ...]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class _CloseMark:
+    """A queued request to set the end time of a fault step's annotation. ``at`` is Unix time in ms."""
+
+    node: str
+    at: int
+    text: str = ""
+
+
+class Annotator:
+    """A background writer of Grafana annotations for faults. ``on_entry`` queues them, and ``run`` posts them."""
+
+    def __init__(self, connect: Connect) -> None:
+        self._connect = connect
+        self._on_problem: Callable[[str], object] = lambda _: None
+        self._marks: asyncio.Queue[_OpenMark | _CloseMark | None] = asyncio.Queue()
+        self._ids: dict[str, tuple[int, str]] = {}
+        self._wall_offset: int | None = None
+        self._tags: tuple[str, ...] = ()
+        self._reported_causes: set[str] = set()
+
+    def read(self, entry: ev.Entry) -> None:
+        """Queue the annotation update that a journal entry calls for, if any. Never blocks."""
+        event = entry.event
+        if isinstance(event, ev.RunStarted):
+            self._wall_offset = event.wall_ns - entry.t
+            scenario = event.plan.scenario
+            self._tags = (TAG, f"run:{event.run}", f"scenario:{scenario.id}", f"environment:{event.environment_id}")
+        elif self._wall_offset is not None:
+            mark = self._build_mark(event, (entry.t + self._wall_offset) // _NS_PER_MS)
+            if mark is not None:
+                self._marks.put_nowait(mark)
+
+    def _build_mark(self, event: ev.AnyEvent | ev.Unknown, at_ms: int) -> _OpenMark | _CloseMark | None:
+        """Return the annotation update for a journal event, or None if the event neither starts nor ends a fault."""
+        match event:
+            case ev.FaultIntended():
+                text = f"{event.fault} on {', '.join(event.members)} ({event.node})"
+                return _OpenMark(node=event.node, at=at_ms, text=text, tags=(*self._tags, f"fault:{event.fault}"))
+            case ev.RevertDone():
+                return _CloseMark(node=event.node, at=at_ms)
+            case ev.FaultFailed():
+                return _CloseMark(node=event.node, at=at_ms, text="the injection failed")
+            case _:
+                return None
+
+    def set_problem_handler(self, handler: Callable[[str], object]) -> None:
+        """Set the callback that receives a message when an annotation cannot be written."""
+        self._on_problem = handler
+
+    def stop(self) -> None:
+        """Make ``run`` return once the queued annotations are written."""
+        self._marks.put_nowait(None)
+
+    async def run(self) -> None:
+        """Post the queued annotations in order, until stopped or cancelled."""
+        try:
+            async with self._connect() as session:
+                while (mark := await self._marks.get()) is not None:
+                    await self._write_with_retries(session, mark)
+        except CannotRun as error:
+            self._on_problem(f"no annotation is written: {error.message}")
+
+    async def _write_with_retries(self, session: ServerSession, mark: _OpenMark | _CloseMark) -> None:
+        """Post one annotation update, retry temporary failures, and report the failure if it persists."""
+        for attempt in range(_MAX_ATTEMPTS):
+            failure = await (
+                self._create_annotation(session, mark) if isinstance(mark, _OpenMark) else self._close_annotation(session, mark)
+            )
+            if failure is None:
+                return
+            if failure.final or attempt + 1 == _MAX_ATTEMPTS:
+                self._report_failure(mark, failure.cause)
+                return
+            wait = min(failure.wait.seconds if failure.wait else _RETRY_DELAY_S, _MAX_RETRY_DELAY_S)
+            await asyncio.sleep(wait)
+
+    async def _create_annotation(self, session: ServerSession, mark: _OpenMark) -> RequestFailure | None:
+        """Create an annotation in Grafana and remember its id. Return the failure, if any."""
+        document = {"time": mark.at, "tags": list(mark.tags), "text": mark.text}
+        answer = await session.request("POST", "/api/annotations", document=document)
+        if isinstance(answer, RequestFailure):
+            return answer
+        try:
+            self._ids[mark.node] = (int(json.loads(answer)["id"]), mark.text)
+        except (ValueError, KeyError, TypeError):
+            return RequestFailure(cause="the response contains no id", final=True)
+        return None
+
+    async def _close_annotation(self, session: ServerSession, mark: _CloseMark) -> RequestFailure | None:
+        """Set the end time of a previously created annotation. Return the failure, if any."""
+        opened = self._ids.pop(mark.node, None)
+        if opened is None:
+            return None
+        annotation_id, text = opened
+        document = {"timeEnd": mark.at, "text": f"{text}: {mark.text}" if mark.text else text}
+        answer = await session.request("PATCH", f"/api/annotations/{annotation_id}", document=document)
+        if isinstance(answer, RequestFailure):
+            self._ids[mark.node] = opened
+            return answer
+        return None
+
+    def _report_failure(self, mark: _OpenMark | _CloseMark, cause: str) -> None:
+        """Report that an annotation could not be written, once for each cause."""
+        action = "opened" if isinstance(mark, _OpenMark) else "closed"
+        text = f"the annotation of {mark.node} was not {action}: {cause}"
+        if cause not in self._reported_causes:
+            self._reported_causes.add(cause)
+            self._on_problem(text)

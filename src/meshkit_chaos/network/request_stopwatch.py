@@ -1,0 +1,315 @@
+"""A request timeout that counts only the member's time, and separates the tool's own failures from the member's.
+
+A request to a member also waits for other things: this process when it is short of CPU, a DNS lookup, or a relay such as a
+port-forward. The request's stopwatch pauses for all of them. Transports find it through a context variable, so the rule is the
+same for every kind of environment.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import math
+from collections import deque
+from collections.abc import Awaitable, Callable, Iterator
+from contextlib import contextmanager
+from contextvars import ContextVar, Token
+from types import TracebackType
+from typing import Final
+from weakref import WeakKeyDictionary
+
+from meshkit_chaos.slo import Duration
+
+Ping = Callable[[], Awaitable[object]]
+"""A function that returns once a relay has shown that it works, and raises otherwise."""
+
+LONGEST_PAUSE_S: Final = 2.0
+"""A request is abandoned once its stopwatch has been paused this long, or for its timeout if that is longer."""
+_STEPS: Final = 10
+_FIRST_STEP_S: Final = 0.005
+_JITTER_S: Final = 0.003
+"""A timer of an idle event loop can be this late."""
+_NEARLY_OVER: Final = 0.75
+_HANG_SHARE: Final = 0.2
+"""A ping that takes this share of the timeout longer than usual shows that the relay hung."""
+_PINGS_KEPT: Final = 64
+
+_current: ContextVar[Stopwatch | None] = ContextVar("stopwatch", default=None)
+_relays: WeakKeyDictionary[asyncio.AbstractEventLoop, dict[str, _Relay]] = WeakKeyDictionary()
+
+
+class Stopwatch:
+    """A timer for one request that separates the member's response time from delays in the tool.
+
+    It calls ``expire`` when the member's time is up or the request is abandoned. The timeout passes in steps, and a step that
+    ends late reveals a stall. With ``precise``, the first steps are short, so that a stall is also noticed during a quick
+    response. All times are in seconds:
+
+    * ``counted`` certainly was the member's time;
+    * ``preparing`` certainly was not, because the request had not been sent yet;
+    * ``stalled`` and ``relayed`` may have been: this process was stalled, or was waiting for a relay to answer a ping.
+    """
+
+    def __init__(self, timeout: Duration, expire: Callable[[], object], *, precise: bool = False) -> None:
+        self.counted = self.preparing = self.stalled = self.relayed = 0.0
+        self.running, self.expired = True, False
+        self._timeout, self._expire, self._precise = timeout.seconds, expire, precise
+        self._loop = asyncio.get_running_loop()
+        self._trouble = self._waiting_for = self._prepared_by = ""
+        self._relay: tuple[str, Ping] | None = None
+        self._pinging: asyncio.Task[None] | None = None
+        self._pings_due = [self._timeout, self._timeout / 3]
+        self._since, self._step = self._loop.time(), 0.0
+        self._timer = self._schedule_next_step()
+
+    @contextmanager
+    def as_current(self) -> Iterator[None]:
+        """Make this the stopwatch of the requests and tasks that start in the block."""
+        token = _current.set(self)
+        try:
+            yield
+        finally:
+            _current.reset(token)
+
+    def stop(self) -> None:
+        if self.running:
+            self._account_elapsed()
+            self.running = False
+            if self._pinging is not None:
+                self._pinging.cancel()
+
+    @property
+    def elapsed(self) -> float:
+        """The most seconds that the member can have taken to respond."""
+        return self.counted + self.stalled + self.relayed
+
+    @property
+    def delay(self) -> float:
+        """The most seconds by which the tool itself can have delayed the request."""
+        return self.preparing + self.stalled + self.relayed
+
+    def inconclusive_reason(self, *, succeeded: bool) -> str:
+        """Return why the request's result is no evidence about the member, or an empty string if it is evidence."""
+        if self._trouble and not succeeded:
+            return self._trouble
+        uncertain = self.stalled + self.relayed
+        if self.expired or not uncertain or self.elapsed < self._timeout:
+            return ""
+        if not succeeded and self.counted >= _NEARLY_OVER * self._timeout:  # a check with its own timeout
+            return ""
+        return f"{self.cause}, so it is unknown whether the member responded within {_round_to_ms(self._timeout)}"
+
+    @property
+    def cause(self) -> str:
+        """A description of the longest delay that the tool itself caused."""
+        relay = self._relay[0] if self._relay is not None else ""
+        seconds, what = max(
+            (self.stalled, "the runner was stalled for"),
+            (self.relayed, f"{relay} took"),
+            (self.preparing, f"{self._prepared_by} took"),
+        )
+        return f"{what} {_round_to_ms(seconds)}"
+
+    def _account_elapsed(self) -> None:
+        """Attribute the time since the last update to the member, a stall, a relay or preparation."""
+        self._timer.cancel()
+        now = self._loop.time()
+        passed, self._since = now - self._since, now
+        if self._pinging is not None:
+            self.relayed += passed
+        elif self._waiting_for:
+            self.preparing += passed
+        elif (late := passed - self._step) > _JITTER_S:
+            counted = max(self._step - late, self._step / 4)  # the stall may have begun anywhere in the step
+            self.counted += counted
+            self.stalled += passed - counted
+        else:
+            self.counted += passed
+
+    def _schedule_next_step(self) -> asyncio.TimerHandle:
+        """Schedule the timer for the next step of the timeout."""
+        if self._waiting_for:
+            self._step = self._remaining_pause
+        elif self._precise:
+            self._step = min(max(self.counted, _FIRST_STEP_S), self._timeout / _STEPS, self._timeout - self.counted)
+        else:
+            self._step = min(max(self.counted / 2, self._timeout / _STEPS), self._timeout - self.counted)
+        return self._loop.call_later(max(self._step, 0), self._on_step_end)
+
+    @property
+    def _remaining_pause(self) -> float:
+        """The seconds of further delay in the tool after which the request is abandoned."""
+        return max(self._timeout, LONGEST_PAUSE_S) - self.delay
+
+    def _on_step_end(self) -> None:
+        """Handle the end of a timer step: abandon the request, ping its relay, expire, or schedule the next step."""
+        self._account_elapsed()
+        if self._remaining_pause < 1e-6:
+            self._finish(f"{self._waiting_for} did not respond in time" if self._waiting_for else self.cause)
+        elif self._relay is not None and self._pings_due and self.counted > self._pings_due[-1] - 1e-6:
+            self._pings_due.pop()
+            self._waiting_for, ping = self._relay
+            self._pinging = self._loop.create_task(self._ping_relay(ping))
+            self._timer = self._schedule_next_step()
+        elif self.counted > self._timeout - 1e-6:
+            self.expired = True
+            self._finish("")
+        else:
+            self._timer = self._schedule_next_step()
+
+    async def _ping_relay(self, ping: Ping) -> None:
+        """Ping the request's relay with the stopwatch paused, and abandon the request if the relay has failed.
+
+        A silent member and a hung relay are indistinguishable, so a slow request counts only once the relay has responded.
+        """
+        _current.set(None)
+        relay = _relays.setdefault(self._loop, {}).setdefault(self._waiting_for, _Relay())
+        if problem := await relay.ping(ping):
+            self._finish(f"{self._waiting_for} {problem}")
+        elif self.running:
+            self._account_elapsed()
+            self._discount_relay_hang(until=relay.last_hung(longer_than=_HANG_SHARE * self._timeout))
+            self._pinging, self._waiting_for = None, ""
+            self._timer = self._schedule_next_step()
+
+    def _discount_relay_hang(self, *, until: float) -> None:
+        """Attribute the time before ``until`` to a hung relay, which may have held the request from the start."""
+        doubtful = self.counted - max(0.0, self._loop.time() - until)
+        if doubtful > 0:
+            self.counted -= doubtful
+            self.relayed += doubtful
+            self._pings_due = [self._timeout]
+
+    def _finish(self, trouble: str) -> None:
+        """Stop the stopwatch and call ``expire``. ``trouble`` describes a failure in the tool, or is empty."""
+        self._trouble = self._trouble or trouble
+        self.stop()
+        self._expire()
+
+    def wait_for(self, what: str) -> bool:
+        """Pause the stopwatch while the request waits for ``what``, until ``resume``. Returns False if already paused."""
+        if self._waiting_for:
+            return False
+        self._account_elapsed()
+        self._waiting_for = self._prepared_by = what
+        self._timer = self._schedule_next_step()
+        return True
+
+    def resume(self) -> None:
+        if self.running:
+            self._account_elapsed()
+            self._waiting_for = ""
+            self._timer = self._schedule_next_step()
+
+    def record_tool_failure(self, reason: str) -> None:
+        """Record that the request fails for a reason that is not the member's."""
+        self._trouble = reason
+
+    def set_relay(self, name: str, ping: Ping) -> None:
+        """Record the relay that the request passes through, and how to ping it."""
+        self._relay = (name, ping)
+
+
+class _Relay:
+    """The ping history of one relay. Requests share one ping at a time, so that a slow relay gets no extra load."""
+
+    def __init__(self) -> None:
+        self._pinging: asyncio.Task[str] | None = None
+        self._pinged: deque[tuple[float, float]] = deque(maxlen=_PINGS_KEPT)
+
+    async def ping(self, ping: Ping) -> str:
+        """Ping the relay, or join a ping in progress, and return what is wrong with it or an empty string."""
+        if self._pinging is None:
+            self._pinging = asyncio.create_task(self._ping_once(ping))
+        return await asyncio.shield(self._pinging)
+
+    def last_hung(self, *, longer_than: float) -> float:
+        """Return when the last ping ended that took over ``longer_than`` seconds more than the quickest, or -inf.
+
+        The comparison is relative because a distant relay is always slow.
+        """
+        slow = min(ended - began for began, ended in self._pinged) + longer_than
+        return max((ended for began, ended in self._pinged if ended - began > slow), default=-math.inf)
+
+    async def _ping_once(self, ping: Ping) -> str:
+        """Send one ping, record its timing, and return what is wrong with the relay or an empty string."""
+        loop = asyncio.get_running_loop()
+        began = loop.time()
+        try:
+            async with asyncio.timeout(LONGEST_PAUSE_S):
+                await ping()
+        except TimeoutError:
+            return "did not respond in time"
+        except Exception as error:  # noqa: BLE001  # a relay failure is never the member's
+            return f"failed: {error}"
+        finally:
+            self._pinging = None
+            self._pinged.append((began, loop.time()))
+        return ""
+
+
+class MemberTimeout:
+    """A timeout like ``asyncio.timeout`` that counts only the member's time.
+
+    Inside a request that already has a stopwatch, that stopwatch applies instead.
+    """
+
+    stopwatch: Stopwatch
+
+    def __init__(self, timeout: Duration) -> None:
+        self.timeout = timeout
+        self._cancelling = asyncio.timeout(None)
+        self._token: Token[Stopwatch | None] | None = None
+
+    async def __aenter__(self) -> None:
+        await self._cancelling.__aenter__()
+        if (outer := _current_stopwatch()) is not None:
+            self.stopwatch = outer
+            return
+        self.stopwatch = Stopwatch(self.timeout, lambda: self._cancelling.reschedule(0))
+        self._token = _current.set(self.stopwatch)
+
+    async def __aexit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None
+    ) -> None:
+        if self._token is not None:
+            self.stopwatch.stop()
+            _current.reset(self._token)
+        await self._cancelling.__aexit__(kind, error, traceback)
+
+
+@contextmanager
+def pause_stopwatch(what: str) -> Iterator[None]:
+    """Pause the current stopwatch while an unsent request waits for ``what``, such as "the Docker Engine"."""
+    stopwatch = _current_stopwatch()
+    if stopwatch is None or not stopwatch.wait_for(what):
+        yield
+        return
+    try:
+        yield
+    finally:
+        stopwatch.resume()
+
+
+def report_tool_failure(reason: str) -> None:
+    """Record that the current request is about to fail for a reason that is not the member's."""
+    if (stopwatch := _current_stopwatch()) is not None:
+        stopwatch.record_tool_failure(reason)
+
+
+def register_relay(name: str, ping: Ping) -> None:
+    """Record that the current request passes through a relay, which is pinged if the response is slow."""
+    if (stopwatch := _current_stopwatch()) is not None:
+        stopwatch.set_relay(name, ping)
+
+
+def _current_stopwatch() -> Stopwatch | None:
+    """Return the current request's stopwatch if it is still running, or None.
+
+    A background task that a request started inherits its stopwatch, and may outlive it.
+    """
+    stopwatch = _current.get()
+    return stopwatch if stopwatch is not None and stopwatch.running else None
+
+
+def _round_to_ms(seconds: float) -> Duration:
+    return Duration(round(seconds * 1000) * 10**6)

@@ -1,0 +1,104 @@
+"""Conversion of ticket text to the Atlassian Document Format (ADF), and of ADF documents to plain text.
+
+A document's JSON has at most ``MAX_CHARS`` characters. Its text is never treated as markup, and unprintable characters are made
+visible. ``to_plain_text`` gives one line for each paragraph, so that markers can be matched as whole lines.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator, Sequence
+from typing import Any, Final
+
+from meshkit_chaos.notify.ticket_text import TextBlock, TextSpan, fit_blocks
+from meshkit_chaos.report.text_escaping import escape_unprintable
+
+MAX_CHARS: Final = 32_767
+"""Jira's limit for a text field. Whether markup counts is not documented, so we count all of the JSON."""
+_OVERHEAD_CHARS: Final = 200
+"""The characters reserved for the document's wrapper, and for the lists around items."""
+_MAX_DEPTH: Final = 50
+Node = dict[str, Any]
+
+
+def build_document(blocks: Sequence[TextBlock]) -> tuple[Node, tuple[str, ...]]:
+    """Convert text blocks to an ADF document within Jira's size limit. Return it and the omitted parts."""
+    shown = [block for block in blocks if block.kind != "hidden"]
+    kept, dropped = fit_blocks(shown, size=_block_size, budget=MAX_CHARS - _OVERHEAD_CHARS)
+    content: list[Node] = []
+    for block in kept:
+        node = _block_to_node(block)
+        if block.kind == "bullet" and content and content[-1]["type"] == "bulletList":
+            content[-1]["content"].extend(node["content"])
+        else:
+            content.append(node)
+    return {"type": "doc", "version": 1, "content": content}, dropped
+
+
+def json_length(node: Node) -> int:
+    """Return the length of an ADF node as compact JSON, in characters."""
+    return len(json.dumps(node, ensure_ascii=False, separators=(",", ":")))
+
+
+def to_plain_text(node: object) -> str:
+    """Convert an ADF node to text, with one line per paragraph, heading or line of code. A string is returned as is."""
+    if isinstance(node, str):
+        return node
+    return "".join(_iter_text(node, 0)).strip("\n")
+
+
+def _block_size(block: TextBlock) -> int:
+    """Return the number of JSON characters that a block adds to an ADF document."""
+    return json_length(_block_to_node(block)) + 1
+
+
+def _block_to_node(block: TextBlock) -> Node:
+    """Convert a text block to an ADF heading, bullet list, code block or paragraph."""
+    match block.kind:
+        case "heading":
+            return {"type": "heading", "attrs": {"level": 3}, "content": _inline_nodes(block)}
+        case "bullet":
+            item = {"type": "listItem", "content": [{"type": "paragraph", "content": _inline_nodes(block)}]}
+            return {"type": "bulletList", "content": [item]}
+        case "code":
+            text = escape_unprintable(block.spans[0].text)
+            return {"type": "codeBlock", "attrs": {}, "content": [{"type": "text", "text": text}] if text else []}
+        case _:
+            return {"type": "paragraph", "content": _inline_nodes(block)}
+
+
+def _inline_nodes(block: TextBlock) -> list[Node]:
+    """Convert the spans of a block to inline ADF nodes, skipping empty ones."""
+    return [node for span in block.spans if (node := _span_to_node(span)) is not None]
+
+
+def _span_to_node(span: TextSpan) -> Node | None:
+    """Convert a span to an ADF text or mention node. Return None if it is empty."""
+    if span.mention:
+        return {"type": "mention", "attrs": {"id": span.mention, "text": f"@{escape_unprintable(span.text)}"}}
+    text = escape_unprintable(span.text).replace("\n", " ")
+    if not text:
+        return None
+    marks: list[Node] = [{"type": "code"}] if span.code else [{"type": "strong"}] if span.strong else []
+    if span.url:
+        marks.append({"type": "link", "attrs": {"href": span.url}})
+    return {"type": "text", "text": text, **({"marks": marks} if marks else {})}
+
+
+def _iter_text(node: object, depth: int) -> Iterator[str]:
+    """Yield the text fragments and line breaks of an ADF node, recursively."""
+    if not isinstance(node, dict) or depth > _MAX_DEPTH:
+        return
+    match node.get("type"):
+        case "text":
+            yield str(node.get("text") or "")
+        case "hardBreak":
+            yield "\n"
+        case "mention":
+            yield str((node.get("attrs") or {}).get("text") or "")
+        case kind:
+            content = node.get("content")
+            for child in content if isinstance(content, list) else ():
+                yield from _iter_text(child, depth + 1)
+            if kind in ("paragraph", "heading", "codeBlock"):
+                yield "\n"

@@ -1,0 +1,105 @@
+"""The registry of all kinds of notification channels, each with its key in the routes file.
+
+Everything else about a kind is in its own package, so that no other code has to check a channel's kind.
+"""
+
+from __future__ import annotations
+
+import inspect
+from typing import Annotated, Any, Final
+
+from pydantic_core import PydanticCustomError
+
+from meshkit_chaos.config.annotations import BeforeValidator, model_validator
+from meshkit_chaos.config.field_types import Identifier, optional_key, required_key
+from meshkit_chaos.config.problem_collector import Location
+from meshkit_chaos.config.strict_model import StrictModel, core_schema_of
+from meshkit_chaos.entry_points import is_installed, load_plugin
+from meshkit_chaos.errors import PluginError
+from meshkit_chaos.notify.channels.alertmanager.settings import AlertmanagerText
+from meshkit_chaos.notify.channels.channel_settings import Channel
+from meshkit_chaos.notify.channels.github.settings import GitHubText
+from meshkit_chaos.notify.channels.jira.settings import JiraText
+from meshkit_chaos.notify.channels.mail.settings import EmailText
+from meshkit_chaos.notify.channels.shared_keys import ChannelKeys
+from meshkit_chaos.notify.channels.slack.settings import SlackText
+from meshkit_chaos.notify.channels.slack_webhook.settings import SlackWebhookText
+from meshkit_chaos.notify.channels.teams.settings import TeamsText
+from meshkit_chaos.notify.channels.webhook.settings import WebhookText
+from meshkit_chaos.scenario.grammar.metrics import require_exactly_one
+
+
+def _reject_literal_url(value: Any) -> Any:
+    """Reject a string given in place of a channel's settings, without repeating it: a webhook URL is a secret."""
+    if not isinstance(value, str):
+        return value
+    message = "expected the channel's settings, not a string; if the string is a URL with a token, rotate the token now"
+    raise PydanticCustomError("secret", "{said}", {"said": message, "hint": "write {url: {env: NAME}}"})
+
+
+_NOT_A_STRING: Final = BeforeValidator(_reject_literal_url)
+
+
+class ChannelText(StrictModel):
+    """A notification channel. Set ``id`` and exactly one of the other keys."""
+
+    id: Identifier = required_key("The id of the channel, which routes refer to.", examples=["mesh-chat"])
+    slack: Annotated[SlackText, _NOT_A_STRING] | None = optional_key("Send messages through a Slack bot.")
+    slack_webhook: Annotated[SlackWebhookText, _NOT_A_STRING] | None = optional_key(
+        "Send messages to a Slack incoming webhook."
+    )
+    teams: Annotated[TeamsText, _NOT_A_STRING] | None = optional_key("Send messages to a Microsoft Teams Workflows webhook.")
+    email: Annotated[EmailText, _NOT_A_STRING] | None = optional_key("Mail.")
+    webhook: Annotated[WebhookText, _NOT_A_STRING] | None = optional_key("Send signed JSON to your own URL.")
+    github: Annotated[GitHubText, _NOT_A_STRING] | None = optional_key("Open GitHub issues.")
+    jira: Annotated[JiraText, _NOT_A_STRING] | None = optional_key("Open work items in Jira Cloud.")
+    alertmanager: Annotated[AlertmanagerText, _NOT_A_STRING] | None = optional_key("Send alerts to an Alertmanager.")
+
+    @classmethod
+    def kinds(cls) -> tuple[str, ...]:
+        """Return the keys that select a kind of channel, such as ``slack`` and ``email``."""
+        return tuple(name for name in cls.model_fields if name != "id")
+
+    @model_validator(mode="after")
+    def _require_one_kind(self) -> ChannelText:
+        """Validate that exactly one kind of channel is set."""
+        require_exactly_one(self, self.kinds())
+        return self
+
+    def settings(self) -> Channel:
+        """Convert the parsed channel to its settings, with defaults filled in."""
+        channel: Channel = getattr(self, self._kind()).settings(self.id)
+        return channel
+
+    def lint(self, *, at: Location) -> None:
+        """Report problems that schema validation does not catch. ``at`` is the position of the channel in the file."""
+        getattr(self, self._kind()).lint(at=at.child(self._kind()))
+
+    def _kind(self) -> str:
+        """Return the key of the kind of channel that is set, such as ``slack``."""
+        return next(name for name in self.kinds() if getattr(self, name) is not None)
+
+
+def channel_grammar(channels: object, *, at: Location) -> type[ChannelText] | None:
+    """Return the grammar of a channel, extended with the plug-ins that the raw ``channels`` list uses as keys.
+
+    Returns None, after reporting the error, if a plug-in cannot be loaded.
+    """
+    plugins: dict[str, Any] = {}
+    for number, channel in enumerate(channels if isinstance(channels, list) else ()):
+        for name in channel if isinstance(channel, dict) else ():
+            if isinstance(name, str) and not hasattr(ChannelText, name) and is_installed("channels", name):
+                try:
+                    plugins[name] = Annotated[load_plugin("channels", name, _checked_keys), _NOT_A_STRING] | None
+                except PluginError as error:
+                    at.child(number, name).report("MC143", error.message, hint=error.hint, of_key=True)
+                    return None
+    keys = {name: optional_key("A plug-in channel.") for name in plugins}
+    return type("PluginChannelText", (ChannelText,), {"__annotations__": plugins, **keys}) if plugins else ChannelText
+
+
+def _checked_keys(keys: object) -> type[ChannelKeys]:
+    if not (isinstance(keys, type) and issubclass(keys, ChannelKeys)) or inspect.isabstract(keys):
+        raise TypeError("expected a subclass of meshkit_chaos.plugins.channels.ChannelKeys with a `settings` method")
+    core_schema_of(keys)
+    return keys

@@ -1,0 +1,449 @@
+"""The decision of which notifications to send about failure causes: first failure, change, reminder and recovery.
+
+A thread starts with an urgent message at the first failure, or at the n-th consecutive result that proves nothing. While the
+failure continues, one reminder waits in the outbox and is replaced by the next, so that users get at most one in
+``digest_every``. The thread ends after ``close_after`` consecutive passes. Until then, a single pass appears only in the
+summary.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from functools import cached_property
+from itertools import chain, count
+
+from meshkit_chaos.history.cluster_results import cluster_of
+from meshkit_chaos.history.data_model import HistoryReader, PastScenario
+from meshkit_chaos.notify.branch_tracking import OTHER_BRANCHES, format_branch_suffix, is_default_branch, is_thread_on_branch
+from meshkit_chaos.notify.cause_history import (
+    CauseHistory,
+    Occurrence,
+    clears_cause,
+    count_clean_streak,
+    count_passes_before,
+    has_cause,
+    merge_results,
+)
+from meshkit_chaos.notify.channels.channel_settings import Channel
+from meshkit_chaos.notify.cluster_recovery import are_other_clusters_clean
+from meshkit_chaos.notify.delivery_types import FailureStatus, NotifyAction, Occasion, Ticket
+from meshkit_chaos.notify.failure_cause import UNPROVEN_KINDS, Cause, short_hash
+from meshkit_chaos.notify.failure_grouping import Storm, belongs_to_storm, group_into_storms
+from meshkit_chaos.notify.failure_messages import (
+    CauseDetails,
+    RecoveryDetails,
+    build_changed_message,
+    build_first_failure_message,
+    build_passing_so_far_message,
+    build_recovered_message,
+    build_still_failing_message,
+    format_cause_name,
+)
+from meshkit_chaos.notify.message_content import Message
+from meshkit_chaos.notify.message_parts import list_owners
+from meshkit_chaos.notify.message_threads import Thread
+from meshkit_chaos.notify.route_matching import RoutedEvent, explain_route
+from meshkit_chaos.notify.settings import Routing
+
+
+@dataclass(frozen=True, kw_only=True)
+class ChannelContext:
+    """The inputs for deciding one channel's notifications about one invocation.
+
+    ``threads``: the channel's earlier notifications. ``now``: wall-clock ns.
+    """
+
+    routing: Routing
+    channel: Channel
+    threads: dict[str, Thread]
+    history: HistoryReader
+    past: CauseHistory
+    occurrences: tuple[Occurrence, ...]
+    now: int
+
+    @property
+    def invocation(self) -> str:
+        """The id of the invocation that notifications are being decided for."""
+        return self.past.invocation.invocation
+
+    @property
+    def is_tracker(self) -> bool:
+        """Whether the channel is an issue tracker."""
+        return self.channel.keeps_tickets
+
+    @property
+    def branch(self) -> str:
+        """The branch under which this invocation's failures are reported."""
+        return self.past.branch
+
+    @cached_property
+    def branch_threads(self) -> dict[str, Thread]:
+        """The failure threads of this invocation's branch, by key."""
+        return self.on(self.branch)
+
+    @cached_property
+    def cause_threads(self) -> dict[str, Thread]:
+        """The threads whose last notification reports a cause. This excludes the many nightly summaries."""
+        return {key: one for key, one in self.threads.items() if one.deliveries[-1].action.causes}
+
+    def on(self, branch: str) -> dict[str, Thread]:
+        """Return the failure threads of a branch, by key."""
+        nightly, nightly_branches = self.past.nightly, self.past.kept
+        return {
+            key: one
+            for key, one in self.cause_threads.items()
+            if is_thread_on_branch(one, branch, nightly=nightly, nightly_branches=nightly_branches)
+        }
+
+    def thread_for(self, cause: Cause) -> Thread:
+        """Return the thread of a failure cause on this branch, or a new empty thread with an unused key.
+
+        Threads are matched by their cause, because a thread's key may predate a rename of the scenario.
+        """
+        found = next((one for _, one in sorted(self.branch_threads.items()) if one.causes[:1] == (cause,)), None)
+        usual = [cause.key] if is_default_branch(self.branch, self.past.nightly) else []
+        keys = chain(usual, (cause.key_for_branch(self.branch, salt) for salt in count()))
+        return found or Thread(next(key for key in keys if key not in self.threads), ())
+
+    @cached_property
+    def shown(self) -> frozenset[Cause]:
+        """The failure causes that occur in this invocation."""
+        return frozenset(one.cause for one in self.occurrences)
+
+    @cached_property
+    def known(self) -> frozenset[Cause]:
+        """The causes that were already reported for this invocation, whether or not the messages were delivered."""
+        actions = (one.action for thread in self.threads.values() for one in thread.deliveries)
+        return frozenset(cause for one in actions if self.invocation in one.invocations for cause in one.causes)
+
+    def reason(self, occasion: Occasion, occurrences: Sequence[Occurrence], *, branch: str = "") -> str:
+        """Return why an event is routed to this channel, or "" if it is not. A tracker gets all updates of its tickets.
+
+        ``branch``: the branch that the event is about, if it is not the invocation's.
+        """
+        topic = RoutedEvent(
+            occasion=occasion,
+            scenarios=tuple({one.result.scenario: one.result for one in occurrences}.values()),
+            environment_class=occurrences[0].result.environment_class,
+            subject=self.past.invocation.subject | ({"branch": branch} if branch else {}),
+        )
+        why = explain_route(self.routing, self.channel, topic)
+        if not why and self.is_tracker and occasion in ("still-failing", "changed", "recovered"):
+            return "the failure has a ticket in this tracker"
+        return why
+
+
+def decide_causes(view: ChannelContext) -> Iterator[NotifyAction]:
+    """Yield all notifications for one channel about new, ongoing, changed and recovered failures in an invocation."""
+    ongoing, joining, fresh = _assign_to_threads(view)
+    for key in sorted({*ongoing, *joining}):
+        thread = view.threads[key]
+        if joining.get(key):
+            yield from _decide_changed(view, thread, joining[key])
+        else:
+            yield from _decide_still_failing(view, thread, ongoing[key])
+    routed = [occurrence for occurrence in fresh if view.reason("first-failure", [occurrence])]
+    sizes = Counter(one.environment_class for one in view.past.results)
+    storms, alone = group_into_storms(routed, storm_at=view.routing.rules.storm_at, totals=sizes)
+    for storm in (*storms, *(Storm(one.cause, (one,)) for one in alone)):
+        yield from _decide_first_failure(view, storm)
+    for key in sorted((view.branch_threads | view.on(OTHER_BRANCHES)).keys() - ongoing.keys() - joining.keys()):
+        yield from _decide_recovery(view, view.threads[key])
+
+
+def _assign_to_threads(
+    view: ChannelContext,
+) -> tuple[dict[str, list[Occurrence]], dict[str, list[Occurrence]], list[Occurrence]]:
+    """Split an invocation's failures into those that a thread already reports, those that join one, and new ones.
+
+    The first two groups are keyed by thread. On a branch that is reported together with others, a cause is not new if any
+    branch has an open thread about it. A tag is a release, so its failure is always reported.
+    """
+    ongoing: dict[str, list[Occurrence]] = {}
+    joining: dict[str, list[Occurrence]] = {}
+    fresh: list[Occurrence] = []
+    threads = [thread for _, thread in sorted(view.branch_threads.items()) if thread.open and thread.members]
+    shared = view.branch == OTHER_BRANCHES and "tag" not in view.past.invocation.subject
+    elsewhere = [one for one in view.threads.values() if one.open] if shared else []
+    for occurrence in view.occurrences:
+        holder = next((thread for thread in threads if thread.reports_cause(occurrence.cause)), None)
+        if holder is not None and holder.storm_cause is None and _is_first_on_tag(view, occurrence):
+            fresh.append(occurrence)
+        elif holder is not None and _has_returned(view, holder, occurrence):
+            joining.setdefault(holder.key, []).append(occurrence)
+        elif holder is not None:
+            ongoing.setdefault(holder.key, []).append(occurrence)
+        elif any(thread.reports_cause(occurrence.cause) for thread in elsewhere):
+            continue
+        elif occurrence.cause not in view.known and not occurrence.quiet(view.routing.rules.unproven_after):
+            other = next(
+                (thread for thread in threads if _replaces_cause(view, thread, occurrence) or _joins_storm(thread, occurrence)),
+                None,
+            )
+            if other is None:
+                fresh.append(occurrence)
+            else:
+                joining.setdefault(other.key, []).append(occurrence)
+    return ongoing, joining, fresh
+
+
+def _is_first_on_tag(view: ChannelContext, occurrence: Occurrence) -> bool:
+    """Return whether this is the first time that the tested git tag misses this objective."""
+    tag = view.past.invocation.subject.get("tag")
+    if view.branch != OTHER_BRANCHES or not tag or occurrence.cause.kind in UNPROVEN_KINDS or occurrence.cause in view.known:
+        return False
+    earlier = (one for one in view.past.results_for(occurrence.cause, branch_only=False) if one.at < occurrence.result.at)
+    return not any(one.subject.get("tag") == tag and has_cause(one, occurrence.cause) for one in earlier)
+
+
+def _has_returned(view: ChannelContext, thread: Thread, occurrence: Occurrence) -> bool:
+    """Return whether a cause had recovered and is back, while another cause kept its thread open.
+
+    The other cause may belong to a deleted scenario, for example.
+    """
+    if (
+        len(thread.members) < 2
+        or view.branch == OTHER_BRANCHES
+        or cluster_of(occurrence.result)
+        or occurrence.cause in view.known
+    ):
+        return False
+    is_new = occurrence.result.at > thread.failed_at and occurrence.cause.kind not in UNPROVEN_KINDS
+    return is_new and count_passes_before(view.past, occurrence) >= view.routing.rules.close_after
+
+
+def _replaces_cause(view: ChannelContext, thread: Thread, occurrence: Occurrence) -> bool:
+    """Return whether the scenario now fails in a different way, and the thread's causes no longer occur.
+
+    A result that proves nothing cannot show that.
+    """
+    if occurrence.cause.kind in UNPROVEN_KINDS:
+        return False
+    same = (occurrence.cause.scenario, occurrence.cause.environment_class) in thread.causes_by_scenario
+    newer = occurrence.result.at > thread.failed_at
+    return same and newer and thread.storm_cause is None and view.shown.isdisjoint(thread.members)
+
+
+def _joins_storm(thread: Thread, occurrence: Occurrence) -> bool:
+    """Return whether a failure belongs to the storm (group of related failures) that a thread reports."""
+    return thread.storm_cause is not None and belongs_to_storm(occurrence, thread.storm_cause)
+
+
+def _decide_first_failure(view: ChannelContext, storm: Storm) -> Iterator[NotifyAction]:
+    """Yield the first notification about a new failure or group of failures, unless it is already reported."""
+    why = view.reason("first-failure", storm.occurrences)
+    thread = view.thread_for(storm.cause)
+    of_new_tag = not storm.cause.storm and _is_first_on_tag(view, storm.occurrences[0])
+    if (thread.open and not of_new_tag) or thread.covers(view.invocation):
+        return
+    reopened = _count_reopenings(view, thread)
+    message = build_first_failure_message(_build_details(view, thread, storm.cause, storm.occurrences), reopenings=reopened)
+    causes = tuple(dict.fromkeys((storm.cause, *(one.cause for one in storm.occurrences))))
+    yield _build_action(
+        view,
+        thread=thread.key,
+        occasion="first-failure",
+        message=message,
+        reason=f"{format_cause_name(storm.cause, causes)}: first failure; {why}",
+        causes=causes,
+        episode=thread.episode + 1,
+        loud=True,
+        replaces=tuple(one.key for one in thread.waiting),
+        ticket=_build_ticket(storm.occurrences, "failing", flapping=_is_flapping(view, reopened)),
+    )
+
+
+def _count_reopenings(view: ChannelContext, thread: Thread) -> int:
+    """Return how often in a row the failure has returned soon after it was resolved, counting a return now."""
+    last = thread.last
+    if last is None or last.occasion != "recovered":
+        return 0
+    within = view.routing.rules.reopen_within
+    return thread.count_reopenings(within) + 1 if view.now - last.at <= within.ns else 0
+
+
+def _is_flapping(view: ChannelContext, reopenings: int) -> bool:
+    """Return whether a failure has returned so often that its ticket is no longer closed automatically."""
+    return reopenings >= view.routing.rules.flapping_after
+
+
+def _decide_changed(view: ChannelContext, thread: Thread, occurrences: Sequence[Occurrence]) -> Iterator[NotifyAction]:
+    """Yield the notification that an open thread's failure has changed or gained further causes."""
+    why = view.reason("changed", occurrences)
+    if not why:
+        return
+    details = _build_details(view, thread, thread.causes[0], occurrences)
+    causes = tuple(dict.fromkeys(one.cause for one in occurrences))
+    yield _build_action(
+        view,
+        thread=thread.key,
+        occasion="changed",
+        message=build_changed_message(details, previous=thread.members),
+        reason=f"{format_cause_name(causes[0], causes)}: the failure changed; {why}",
+        causes=(thread.causes[0], *causes),
+        episode=thread.episode,
+        turn=thread.turn,
+        replaces=tuple(one.key for one in thread.waiting),
+        ticket=_build_ticket(
+            occurrences, "changed", flapping=_is_flapping(view, thread.count_reopenings(view.routing.rules.reopen_within))
+        ),
+        loud=any(map(thread.reports_cause, causes)),
+        part=short_hash(causes),
+    )
+
+
+def _decide_still_failing(view: ChannelContext, thread: Thread, occurrences: Sequence[Occurrence]) -> Iterator[NotifyAction]:
+    """Yield a reminder that a failure continues, scheduled for the next time that a reminder is due."""
+    why = view.reason("still-failing", occurrences)
+    is_new = any(one.result.at > thread.failed_at for one in occurrences)
+    if not why or not is_new or thread.covers(view.invocation):
+        return
+    opening = thread.now[0].action
+    first = opening.ticket.failed_at if opening.ticket else opening.at
+    seen_again = view.is_tracker and thread.turn == 1
+    at_once = seen_again or view.channel.forgets
+    due = 0 if at_once else thread.next_due(view.routing.rules.digest_every)
+    rule = "seen a second time" if seen_again else f"a reminder at most every {view.routing.rules.digest_every}"
+    yield _build_action(
+        view,
+        thread=thread.key,
+        occasion="still-failing",
+        message=build_still_failing_message(
+            _build_details(view, thread, thread.causes[0], occurrences, thread.members), reported_at=opening.at, failed_at=first
+        ),
+        reason=f"{format_cause_name(thread.causes[0], thread.members)}: still failing; {rule}; {why}",
+        causes=(thread.causes[0], *(one.cause for one in occurrences)),
+        episode=thread.episode,
+        turn=thread.turn,
+        not_before=due if due > view.now else 0,
+        replaces=tuple(one.key for one in thread.waiting),
+        ticket=_build_ticket(
+            occurrences, "failing", flapping=_is_flapping(view, thread.count_reopenings(view.routing.rules.reopen_within))
+        ),
+    )
+
+
+def _decide_recovery(view: ChannelContext, thread: Thread) -> Iterator[NotifyAction]:
+    """Yield the notification for an open thread whose causes did not occur in this invocation.
+
+    After enough consecutive passes, it reports the recovery. Before that, it replaces an outdated reminder that is waiting.
+    """
+    members = thread.members
+    if not thread.open or not any(_is_recovery_evidence(one, thread) for one in view.past.results):
+        return
+    branch = OTHER_BRANCHES if thread.key not in view.branch_threads else view.branch
+    streak = count_clean_streak(view.past, members, branch)
+    needed = view.routing.rules.close_after
+    resolved = streak >= needed
+    if not streak or (not resolved and (not thread.waiting or thread.covers(view.invocation))):
+        return
+    if not are_other_clusters_clean(view.history, view.past, members, branch=branch, streak=min(streak, needed)):
+        return
+    results = merge_results(*(view.past.evidence(one, branch) for one in members))
+    by_scenario: dict[str, list[Cause]] = {}
+    for member in members:
+        by_scenario.setdefault(member.scenario, []).append(member)
+    good = [one for one in results if any(clears_cause(one, member) for member in by_scenario.get(one.scenario, ()))]
+    occasion: Occasion = "recovered" if resolved else "still-failing"
+    passes = [Occurrence(members[0], one) for one in good]
+    why = view.reason(occasion, passes) or view.reason(occasion, passes, branch=thread.named_branch)
+    if not why:
+        return
+    flapping = _is_flapping(view, thread.count_reopenings(view.routing.rules.reopen_within))
+    details = RecoveryDetails(
+        routing=view.routing,
+        cause=thread.causes[0],
+        key=thread.key,
+        members=members,
+        clean_results=tuple(good[: streak * len({one.scenario for one in members})]),
+        failed=tuple(one for one in results if any(has_cause(one, member) for member in by_scenario.get(one.scenario, ()))),
+        branch_suffix=format_branch_suffix(branch, view.past.nightly),
+        streak=streak,
+        reported_at=thread.now[0].action.at,
+        flapping=flapping,
+    )
+    yield _build_action(
+        view,
+        thread=thread.key,
+        occasion=occasion,
+        message=build_recovered_message(details) if resolved else build_passing_so_far_message(details, needed=needed),
+        reason=f"{format_cause_name(thread.causes[0], members)}: {streak} of the {needed} consecutive passes needed; {why}",
+        causes=thread.causes,
+        episode=thread.episode,
+        turn=thread.turn,
+        not_before=0 if resolved else thread.next_due(view.routing.rules.digest_every),
+        replaces=tuple(one.key for one in thread.waiting),
+        ticket=Ticket(
+            wish="clean", failed_at=thread.failed_at, clean=streak, flapping=flapping, owner=next(iter(list_owners(good)), "")
+        ),
+        branch=branch,
+    )
+
+
+def _is_recovery_evidence(result: PastScenario, thread: Thread) -> bool:
+    """Return whether a result is clean of one of the thread's causes, and newer than the last reported failure."""
+    members = thread.causes_by_scenario.get((result.scenario, result.environment_class), ())
+    return result.at > thread.failed_at and any(clears_cause(result, one) for one in members)
+
+
+def _build_details(
+    view: ChannelContext, thread: Thread, cause: Cause, occurrences: Sequence[Occurrence], members: tuple[Cause, ...] = ()
+) -> CauseDetails:
+    """Collect the data from which a message about a failure cause is built."""
+    return CauseDetails(
+        routing=view.routing, past=view.past, cause=cause, key=thread.key, occurrences=tuple(occurrences), members=members
+    )
+
+
+def _build_ticket(occurrences: Sequence[Occurrence], status: FailureStatus, *, flapping: bool) -> Ticket:
+    """Build the issue tracker data for these failures: last failure time, owner and severity labels."""
+    results = [one.result for one in occurrences]
+    severities = sorted({f"severity-{one.severity}" for one in results})
+    return Ticket(
+        wish=status,
+        failed_at=max(one.at for one in results),
+        flapping=flapping,
+        owner=next(iter(list_owners(results)), ""),
+        labels=tuple(severities),
+    )
+
+
+def _build_action(
+    view: ChannelContext,
+    *,
+    thread: str,
+    occasion: Occasion,
+    message: Message,
+    reason: str,
+    causes: tuple[Cause, ...],
+    ticket: Ticket | None,
+    episode: int,
+    turn: int = 0,
+    loud: bool = False,
+    not_before: int = 0,
+    replaces: tuple[str, ...] = (),
+    part: str = "",
+    branch: str | None = None,
+) -> NotifyAction:
+    """Build a notification for a failure thread, with a key derived from its channel, thread, episode and turn."""
+    ordinal = str(turn) + (f".{part}" if part else "")
+    return NotifyAction(
+        key=f"{view.channel.id}/{thread}/{episode}/{ordinal}/{occasion}",
+        channel=view.channel.id,
+        thread=thread,
+        occasion=occasion,
+        message=message,
+        reason=reason,
+        at=view.now,
+        loud=loud,
+        not_before=not_before,
+        replaces=replaces,
+        invocations=(view.invocation,),
+        ticket=ticket,
+        causes=causes,
+        episode=episode,
+        turn=turn,
+        branch=view.branch if branch is None else branch,
+    )

@@ -1,0 +1,111 @@
+"""Grouping of many related failures into storms, each of which is reported in a single message.
+
+Causes are grouped only within one invocation, kind and environment class: first by module, then by indicator, the largest group
+first. The remaining causes are grouped by environment if there are enough of them, and they prove nothing or cover at least
+half of the scenarios. If there are ``storm_at`` or more groups, they are merged into one for the environment.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable, Iterable, Sequence
+from dataclasses import dataclass
+
+from meshkit_chaos.notify.cause_history import Occurrence
+from meshkit_chaos.notify.failure_cause import UNPROVEN_KINDS, Cause
+from meshkit_chaos.scenario.names import first_spellings, have_common_name, name_key
+
+
+@dataclass(frozen=True, slots=True)
+class Storm:
+    """A group of related failures that is reported in one message. ``cause`` stands for all ``occurrences``."""
+
+    cause: Cause
+    occurrences: tuple[Occurrence, ...]
+
+
+def group_into_storms(
+    occurrences: Sequence[Occurrence], *, storm_at: int, totals: Counter[str]
+) -> tuple[tuple[Storm, ...], tuple[Occurrence, ...]]:
+    """Group related failures into storms. Return the storms, and the failures that are reported individually.
+
+    ``storm_at`` is the smallest group. ``totals`` counts the scenarios that ran in each environment class.
+    """
+    storms: list[Storm] = []
+    alone: list[Occurrence] = []
+    buckets: dict[tuple[str, str], list[Occurrence]] = {}
+    for occurrence in sorted(occurrences, key=lambda one: one.cause.words):
+        buckets.setdefault((occurrence.cause.kind, occurrence.cause.environment_class), []).append(occurrence)
+    for (_, environment_class), bucket in sorted(buckets.items()):
+        found, rest = _group_bucket(bucket, storm_at=storm_at, total=totals[environment_class])
+        storms += found
+        alone += rest
+    return tuple(storms), tuple(alone)
+
+
+def _group_bucket(bucket: list[Occurrence], *, storm_at: int, total: int) -> tuple[list[Storm], list[Occurrence]]:
+    """Group failures of one kind and environment class into storms. Return the storms and the ungrouped rest."""
+    storms: list[Storm] = []
+    rest = bucket
+    for attribute, values in (("module", modules_of), ("indicator", indicators_of)):
+        while (largest := _largest_group(rest, values)) and len(largest[1]) >= storm_at:
+            value, members = largest
+            storms.append(_build_storm(f"{attribute} {value}", members))
+            grouped = {one.cause for one in members}
+            rest = [one for one in rest if one.cause not in grouped]
+    if len(rest) >= storm_at and (rest[0].cause.kind in UNPROVEN_KINDS or 2 * _count_scenarios(rest) >= total):
+        storms, rest = [*storms, _build_storm(_environment_label(rest), rest)], []
+    if len(storms) >= storm_at:
+        members = [one for storm in storms for one in storm.occurrences]
+        storms = [_build_storm(_environment_label(members), members)]
+    return storms, rest
+
+
+def _largest_group(
+    occurrences: Iterable[Occurrence], values: Callable[[Occurrence], Iterable[str]]
+) -> tuple[str, list[Occurrence]] | None:
+    """Return the value that the most failures share, together with those failures, or None if none has a value."""
+    groups: dict[str, list[Occurrence]] = {}
+    pairs = [(value, occurrence) for occurrence in occurrences for value in values(occurrence)]
+    spellings = first_spellings(sorted(value for value, _ in pairs))
+    for value, occurrence in pairs:
+        groups.setdefault(spellings[name_key(value)], []).append(occurrence)
+    return max(sorted(groups.items()), key=lambda item: len(item[1]), default=None)
+
+
+def modules_of(occurrence: Occurrence) -> tuple[str, ...]:
+    """Return the distinct modules that a failing scenario covers."""
+    return tuple(first_spellings(occurrence.result.modules).values())
+
+
+def indicators_of(occurrence: Occurrence) -> tuple[str, ...]:
+    """Return the indicators on which a failure's objective was measured."""
+    measured = (one for run in occurrence.result.runs for one in run.objectives if one.name == occurrence.cause.objective)
+    return tuple(dict.fromkeys(one.indicator for one in measured if one.indicator))
+
+
+def _environment_label(occurrences: Sequence[Occurrence]) -> str:
+    """Return "environment CLASS", the label of a storm whose failures share only their environment class."""
+    return f"environment {occurrences[0].cause.environment_class}".rstrip()
+
+
+def _count_scenarios(occurrences: Iterable[Occurrence]) -> int:
+    """Count the distinct scenarios among these failures."""
+    return len({one.cause.scenario for one in occurrences})
+
+
+def _build_storm(shared: str, members: Sequence[Occurrence]) -> Storm:
+    """Build a storm from failures that have ``shared`` in common, such as "module leadership"."""
+    first = members[0].cause
+    cause = Cause(kind=first.kind, environment_class=first.environment_class, shared=shared)
+    return Storm(cause, tuple(members))
+
+
+def belongs_to_storm(occurrence: Occurrence, storm: Cause) -> bool:
+    """Return whether a failure has the module, indicator or environment that an existing storm shares."""
+    if (occurrence.cause.kind, occurrence.cause.environment_class) != (storm.kind, storm.environment_class):
+        return False
+    attribute, _, value = storm.shared.partition(" ")
+    return attribute == "environment" or have_common_name(
+        [value], {"module": modules_of, "indicator": indicators_of}[attribute](occurrence)
+    )

@@ -1,0 +1,303 @@
+"""The notification messages about a failure cause: it started, continues, changed, or is resolved."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+from meshkit_chaos.clock import minute
+from meshkit_chaos.history.cluster_results import cluster_of
+from meshkit_chaos.history.data_model import PastScenario
+from meshkit_chaos.notify.branch_tracking import format_branch_suffix
+from meshkit_chaos.notify.cause_history import CauseHistory, FailureOnset, Occurrence, find_later_pass, find_onset, has_cause
+from meshkit_chaos.notify.failure_cause import KIND_LABELS, UNPROVEN_KINDS, Cause
+from meshkit_chaos.notify.message_content import Message, Point, Section, Tone
+from meshkit_chaos.notify.message_parts import (
+    abbreviate_commit,
+    build_facts,
+    build_links,
+    build_repro_command,
+    build_trend,
+    clearest_run,
+    clip_line,
+    commit_of,
+    describe_failure,
+    describe_last_good,
+    describe_result,
+    list_owners,
+)
+from meshkit_chaos.notify.route_matching import severity_rank
+from meshkit_chaos.notify.settings import Routing
+from meshkit_chaos.text_formatting import format_count, format_duration, format_list
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class CauseDetails:
+    """The data from which a message about a failure cause is built.
+
+    ``cause`` and ``key`` are the thread's, and each message contains the key. ``occurrences``: the failures in this invocation,
+    at least one. ``members``: the causes of a storm that were reported earlier.
+    """
+
+    routing: Routing
+    past: CauseHistory
+    cause: Cause
+    key: str
+    occurrences: tuple[Occurrence, ...]
+    members: tuple[Cause, ...] = ()
+
+    @property
+    def worst(self) -> Occurrence:
+        """The occurrence of the failure whose scenario has the highest severity."""
+        return min(self.occurrences, key=lambda one: (-severity_rank(one.result.severity), one.cause.words))
+
+    @property
+    def tone(self) -> Tone:
+        """The message's tone: ``unsure`` if no occurrence proves a failure, and otherwise ``bad``."""
+        return "unsure" if all(one.cause.kind in UNPROVEN_KINDS for one in self.occurrences) else "bad"
+
+    @property
+    def since(self) -> FailureOnset:
+        """The first bad and last good result of the most severe occurrence."""
+        occurrence = self.worst
+        return find_onset(self.past.before(occurrence.cause), occurrence.result, occurrence.cause)
+
+
+def build_first_failure_message(details: CauseDetails, *, reopenings: int, mention: bool = True) -> Message:
+    """Build the message for a failure that occurs for the first time, or returns after it was resolved."""
+    again = f" This failure had been resolved, and has returned {format_count(reopenings, 'time')}." if reopenings else ""
+    return _build_failure_message(details, title=_format_title(details), lead=_format_lead(details) + again, mention=mention)
+
+
+def build_still_failing_message(details: CauseDetails, *, reported_at: int, failed_at: int) -> Message:
+    """Build the reminder that a failure continues.
+
+    ``reported_at`` is when it was first reported, and ``failed_at`` is the time of that result (both wall-clock ns).
+    """
+    cause = details.worst.cause
+    since_then = [one for one in details.past.evidence(cause, details.past.branch) if one.at >= failed_at]
+    bad = sum(has_cause(one, cause) for one in since_then)
+    lead = (
+        f"First reported on {minute(reported_at)}, and seen in {bad} of {format_count(len(since_then), 'result')} since then. "
+        f"{_format_lead(details)}"
+    )
+    return _build_failure_message(details, title=f"Still failing: {_format_title(details)}", lead=lead, mention=False)
+
+
+def build_changed_message(details: CauseDetails, *, previous: Sequence[Cause]) -> Message:
+    """Build the message that a failure now has other causes than the ``previous`` ones that were reported."""
+    was = format_list(clip_line(one.words, 100) for one in previous if not one.storm)
+    if details.cause.storm:
+        count, again = len(details.occurrences), all(one.cause in previous for one in details.occurrences)
+        which = f"{format_count(count, 'scenario')} failing again" if again else format_count(count, "more scenario")
+        title = f"{details.routing.project}: {which}, {details.cause.shared}"
+        return _build_failure_message(details, title=title, lead=f"{_format_lead(details)} Previously: {was}.", mention=False)
+    return _build_failure_message(
+        details, title=f"Changed: {_format_title(details)}", lead=f"{_format_lead(details)} Previously: {was}.", mention=False
+    )
+
+
+def build_recovered_message(details: RecoveryDetails) -> Message:
+    """Build the message that a failure is resolved, after enough consecutive clean results."""
+    often = " This failure has returned too often for its ticket to be closed automatically." if details.flapping else ""
+    note = f"{_describe_raised_limit(details) or _describe_flakiness(details)}{often}"
+    lead = (
+        f"{_describe_streak(details)} in a row since {describe_result(details.clean_results[-1])}; first reported on "
+        f"{minute(details.reported_at)}.{note}"
+    )
+    title = f"Recovered: {details.routing.project}: {format_cause_name(details.cause, details.members)}{details.branch_suffix}"
+    return _build_recovery_message(details, title=title, lead=lead, tone="good" if _all_passed(details) else "neutral")
+
+
+def build_passing_so_far_message(details: RecoveryDetails, *, needed: int) -> Message:
+    """Build the reminder for a failure that has stopped, but has fewer than the ``needed`` consecutive passes."""
+    begun = f"First reported on {minute(details.reported_at)}."
+    lead = (
+        f"{_describe_streak(details)} in a row since {describe_result(details.clean_results[-1])}; {needed} are needed to "
+        "resolve the failure. "
+        f"{begun}{_describe_flakiness(details)}"
+    )
+    title = (
+        f"Passing so far: {details.routing.project}: {format_cause_name(details.cause, details.members)}{details.branch_suffix}"
+    )
+    return _build_recovery_message(details, title=title, lead=lead, tone="unsure")
+
+
+def _describe_raised_limit(details: RecoveryDetails) -> str:
+    """Return a warning if the newest result passed only because the objective's limit was raised, and otherwise ""."""
+    for cause in details.members:
+        before, now = (
+            [
+                one
+                for result in results
+                if result.scenario == cause.scenario
+                for run in result.runs
+                for one in run.objectives
+                if one.name == cause.objective
+            ]
+            for results in (details.failed, details.clean_results)
+        )
+        if before and now and (old := before[0].limit) and (new := now[0].limit) and old < (now[0].lo or 0) <= new:
+            return (
+                f" The limit of {cause.objective} was raised from {format_duration(old)} to {format_duration(new)}, and the "
+                "old limit is still "
+                "exceeded."
+            )
+    return ""
+
+
+def _describe_flakiness(details: RecoveryDetails) -> str:
+    """Return a sentence if the build that now passes had failed earlier, so nothing was fixed, and otherwise ""."""
+    passed = next((later for one in details.failed if (later := find_later_pass(one, details.clean_results)) is not None), None)
+    return f" The build that passed on {minute(passed.at)} had failed earlier, so it is flaky." if passed else ""
+
+
+def _all_passed(details: RecoveryDetails) -> bool:
+    """Return whether every result of the clean streak passed the affected objectives, rather than just had a verdict."""
+    objectives: dict[str, list[str]] = {}
+    for cause in details.members:
+        objectives.setdefault(cause.scenario, []).append(cause.objective)
+    return all(
+        one.verdict == "pass" or one.objectives.get(objective) == "pass"
+        for one in details.clean_results
+        for objective in objectives.get(one.scenario, ())
+    )
+
+
+def _describe_streak(details: RecoveryDetails) -> str:
+    """Describe the length of the clean streak, such as "3 passes"."""
+    passes = "1 pass" if details.streak == 1 else f"{details.streak} passes"
+    return passes if _all_passed(details) else f"{format_count(details.streak, 'result')} with a pass or fail verdict"
+
+
+def _build_recovery_message(details: RecoveryDetails, *, title: str, lead: str, tone: Tone) -> Message:
+    """Build a message about a failure that has stopped, with the facts and links of its clean results."""
+    newest, oldest = details.clean_results[0], details.clean_results[-1]
+    return Message(
+        title=clip_line(title, 200),
+        lead=lead,
+        tone=tone,
+        facts=build_facts(
+            (
+                ("commit", abbreviate_commit(commit_of(newest))),
+                ("branch", newest.subject.get("branch", "")),
+                ("environment", newest.environment_class),
+                ("first good", describe_result(oldest)),
+            )
+        ),
+        links=build_links(details.routing.links, result=newest),
+        cause=details.key,
+    )
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class RecoveryDetails:
+    """The data from which a message about a resolved, or apparently resolved, failure is built.
+
+    ``clean_results``: newest first, at least one. ``failed``: the results that had the failure. ``branch_suffix``: the branch
+    as the title names it; empty if that is not needed. ``streak``: the number of consecutive clean results. ``reported_at``:
+    when the failure was first reported.
+    """
+
+    routing: Routing
+    cause: Cause
+    key: str
+    members: tuple[Cause, ...]
+    clean_results: tuple[PastScenario, ...]
+    failed: tuple[PastScenario, ...]
+    branch_suffix: str
+    streak: int
+    reported_at: int
+    flapping: bool
+
+
+def format_cause_name(cause: Cause, members: Sequence[Cause]) -> str:
+    """Name a failure cause by its scenario and objective, or a storm by its size and what its ``members`` share."""
+    if not cause.storm:
+        return ", ".join(part for part in (cause.scenario, cause.objective) if part) or cause.words
+    count = len({one.scenario for one in members if one.scenario})
+    return f"{format_count(count, 'scenario')}, one cause: {cause.shared}"
+
+
+def _format_title(details: CauseDetails) -> str:
+    """Return the title of a failure message: the project, the cause, the branch and the kind of failure."""
+    kind = details.worst.cause.kind
+    causes = [*details.members, *(one.cause for one in details.occurrences)]
+    name = format_cause_name(details.cause, causes) if details.cause.storm else format_cause_name(details.worst.cause, causes)
+    suffix = format_branch_suffix(details.past.branch, details.routing.nightly)
+    return clip_line(f"{details.routing.project}: {name}{suffix}: {KIND_LABELS[kind]}", 200)
+
+
+def _format_lead(details: CauseDetails) -> str:
+    """Return the first paragraph of a failure message, which explains the most severe occurrence."""
+    occurrence = details.worst
+    streak_note = (
+        f" {occurrence.streak} consecutive results had neither a pass nor a fail verdict."
+        if occurrence.cause.kind in UNPROVEN_KINDS and occurrence.streak > 1
+        else ""
+    )
+    return f"{_as_sentence(describe_failure(occurrence.result, occurrence.cause))}{streak_note}"
+
+
+def _as_sentence(text: str) -> str:
+    """Capitalise a text and end it with a full stop."""
+    return text[:1].upper() + text[1:] + ("" if text.endswith((".", "…")) else ".")
+
+
+def _build_failure_message(details: CauseDetails, *, title: str, lead: str, mention: bool) -> Message:
+    """Build a failure message with its facts, trend, reproduction command and links, optionally mentioning the owners."""
+    occurrence, onset = details.worst, details.since
+    result = occurrence.result
+    return Message(
+        title=clip_line(title, 200),
+        lead=clip_line(lead, 600),
+        tone=details.tone,
+        facts=build_facts(
+            (
+                ("commit", abbreviate_commit(commit_of(result))),
+                ("branch", result.subject.get("branch", "")),
+                ("tag", result.subject.get("tag", "")),
+                ("environment", result.environment_class),
+                ("cluster", cluster_of(result)),
+                ("severity", result.severity),
+                ("owner", ", ".join(list_owners(one.result for one in details.occurrences))),
+                ("first bad", describe_result(onset.first_bad, relative_to=result)),
+                ("last good", describe_last_good(onset, relative_to=result)),
+                ("changed since", format_list(onset.other_changes)),
+            )
+        ),
+        sections=_build_sections(details),
+        trend=build_trend(details.past.before(occurrence.cause), occurrence.cause),
+        command=build_repro_command(result, occurrence.cause),
+        links=build_links(details.routing.links, result=result, onset=onset),
+        cause=details.key,
+        mention=list_owners(one.result for one in details.occurrences) if mention else (),
+    )
+
+
+def _build_sections(details: CauseDetails) -> tuple[Section, ...]:
+    """Return the list in a failure message: each cause if there are several, or else each run if there are several."""
+    ordered = sorted(details.occurrences, key=lambda one: (-severity_rank(one.result.severity), one.cause.words))
+    if len(ordered) > 1:
+        points = tuple(
+            Point(text=f"{clip_line(one.cause.words, 120)}: {describe_failure(one.result, one.cause)}", tone=tone_of(one))
+            for one in ordered
+        )
+        return (Section(heading=f"{format_count(len(points), 'cause')}", points=points),)
+    runs = ordered[0].result.runs
+    if len(runs) < 2:
+        return ()
+    best = clearest_run(ordered[0].result, ordered[0].cause)
+    points = tuple(
+        Point(
+            text=f"run {run.number}: {run.verdict}, seed {run.seed}",
+            tone="neutral" if run.verdict == "pass" else "bad" if run.verdict == "fail" else "unsure",
+        )
+        for run in sorted(runs, key=lambda run: (run is not best, run.verdict == "pass", run.number))
+    )
+    return (Section(heading="runs", points=points),)
+
+
+def tone_of(occurrence: Occurrence) -> Tone:
+    """Return ``unsure`` for an occurrence that proves nothing, and ``bad`` for a real failure."""
+    return "unsure" if occurrence.cause.kind in UNPROVEN_KINDS else "bad"

@@ -1,0 +1,259 @@
+"""The decision of which notifications to send about the release gate and its overrides.
+
+A closed gate is reported when it closes, when it has new reasons, and in reminders after that. An open gate is reported only if
+it had been reported as closed. An override is reported once when it is used, and once before it expires.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from itertools import product
+
+from meshkit_chaos.gate.decision import Decision
+from meshkit_chaos.gate.overrides import Override, Overrides
+from meshkit_chaos.history.data_model import HistoryReader, PastScenario, ResultQuery
+from meshkit_chaos.notify.cause_history import find_renames
+from meshkit_chaos.notify.channels.channel_settings import Channel
+from meshkit_chaos.notify.delivery_types import Delivery, NotifyAction, Occasion
+from meshkit_chaos.notify.failure_cause import Cause, short_hash
+from meshkit_chaos.notify.gate_messages import (
+    build_gate_blocked_message,
+    build_gate_opened_message,
+    build_override_expiring_message,
+    build_override_used_message,
+)
+from meshkit_chaos.notify.message_content import Message
+from meshkit_chaos.notify.message_parts import list_owners
+from meshkit_chaos.notify.message_threads import Thread, get_thread, group_threads
+from meshkit_chaos.notify.route_matching import RoutedEvent, explain_route
+from meshkit_chaos.notify.settings import Routing
+
+RELEASE_LINE_KEYS = ("version", "branch")
+"""The subject labels that identify a release line. Each line has one gate thread for its newest build."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class _GateContext:
+    """The inputs for deciding one channel's gate notifications. ``scenarios``: a stored result for each scenario id."""
+
+    routing: Routing
+    channel: Channel
+    scenarios: Mapping[str, PastScenario]
+    now: int
+
+    def known(self, names: Iterable[str]) -> list[PastScenario]:
+        """Return the stored result of each named scenario, skipping duplicates and unknown names."""
+        return [self.scenarios[name] for name in dict.fromkeys(names) if name in self.scenarios]
+
+    def reason(self, occasion: Occasion, results: Sequence[PastScenario], subject: Mapping[str, str]) -> str:
+        """Return why a gate event is routed to this channel, or "" if no route matches."""
+        env_class = next((one.environment_class for one in results if one.environment_class), "")
+        topic = RoutedEvent(occasion=occasion, scenarios=tuple(results), environment_class=env_class, subject=dict(subject))
+        return explain_route(self.routing, self.channel, topic)
+
+
+def decide_gate(
+    decision: Decision, *, history: HistoryReader, deliveries: Sequence[Delivery], routing: Routing, now: int
+) -> tuple[NotifyAction, ...]:
+    """Return the new notifications to send for a gate decision. See ``decide_notifications`` for the arguments."""
+    found: list[NotifyAction] = []
+    blocking = tuple(dict.fromkeys(item.scenario for item in decision.items if item.blocks and item.scenario))
+    renames = (
+        find_renames(history.results(ResultQuery(scenarios=blocking, newest=1, invalidated=True)), history) if blocking else {}
+    )
+    for view in _iter_contexts(history, routing, now=now):
+        existing = group_threads(deliveries, view.channel.id, renames=renames)
+        for thread in _select_threads(decision, existing):
+            found += _decide_gate_change(view, thread, decision)
+        found += _decide_overrides_used(view, decision)
+    return _drop_known(found, deliveries)
+
+
+def _iter_contexts(history: HistoryReader, routing: Routing, *, now: int) -> Iterator[_GateContext]:
+    """Yield a gate notification context for each configured channel."""
+    scenarios = {one.scenario: one for one in history.known()}
+    for channel in routing.channels:
+        yield _GateContext(routing=routing, channel=channel, scenarios=scenarios, now=now)
+
+
+def _drop_known(actions: Iterable[NotifyAction], deliveries: Iterable[Delivery]) -> tuple[NotifyAction, ...]:
+    """Return the notifications whose keys are not among the existing deliveries."""
+    known = {one.action.key for one in deliveries}
+    return tuple(one for one in actions if one.key not in known)
+
+
+def _select_threads(decision: Decision, existing: dict[str, Thread]) -> list[Thread]:
+    """Return the threads in which to report a gate decision, normally the one of its policy and release line.
+
+    An open gate also ends the threads of other spellings of that line, such as the one without a branch.
+    """
+    version, branch = (({"branch": decision.branch} | decision.subject).get(key, "") for key in RELEASE_LINE_KEYS)
+    branches = dict.fromkeys((branch, *(("", decision.default_branch) if decision.default_branch else ())))
+    lines = product(dict.fromkeys((version, "" if decision.open else version)), branches)
+    policy = decision.policy.partition(" at ")[0]
+    own, *others = (
+        get_thread(f"gate:{short_hash(policy, list(zip(RELEASE_LINE_KEYS, line, strict=True)))}", existing) for line in lines
+    )
+    of_build = get_thread(f"{own.key}:{short_hash(decision.subject, decision.digests)}", existing)
+    if decision.unmerged and not branch:
+        return [of_build]
+    closed = [one for one in (own, *others) if _is_gate_closed(one) and not _is_of_older_build(decision, one)]
+    usual = of_build if _is_of_older_build(decision, own) else own
+    return list({one.key: one for one in (*closed, usual)}.values()) if decision.open else [next(iter(closed), usual)]
+
+
+def _is_gate_closed(thread: Thread) -> bool:
+    """Return whether the thread's last notification reported a closed gate."""
+    return thread.last is not None and thread.last.occasion == "gate-blocked"
+
+
+def _routing_subject(decision: Decision) -> dict[str, str]:
+    """Return the subject labels to match routes against, with the build's branch even if the command did not name it."""
+    branch = decision.branch or decision.default_branch
+    return decision.subject | ({"branch": branch} if branch else {})
+
+
+def _build_times(decision: Decision) -> tuple[int, int]:
+    """Return the commit time and the newest test time of a gate decision's build, by which builds are ordered."""
+    return decision.committed, max((item.at or 0 for item in decision.items), default=0)
+
+
+def _is_of_older_build(decision: Decision, thread: Thread) -> bool:
+    """Return whether a gate decision is about an older build than the thread's last notification.
+
+    Releasing yesterday's build proves nothing about today's, so such a decision gets its own thread.
+    """
+    if thread.last is None:
+        return False
+    (committed, tested), (last_committed, last_tested) = _build_times(decision), thread.last.build
+    if committed and last_committed and committed != last_committed:
+        return committed < last_committed
+    return 0 < tested < last_tested
+
+
+def _decide_gate_change(view: _GateContext, thread: Thread, decision: Decision) -> Iterator[NotifyAction]:
+    """Yield the notification that the gate has closed, is still closed or has reopened, if one is due in this thread."""
+    if decision.at < max((one.action.as_of for one in thread.deliveries), default=0):
+        return  # a newer decision was already reported
+    closed = _is_gate_closed(thread)
+    blocking = view.known(item.scenario for item in decision.items if item.blocks)
+    occasion: Occasion = "gate-opened" if decision.open else "gate-blocked"
+    why = view.reason(occasion, blocking or view.known(item.scenario for item in decision.items), _routing_subject(decision))
+    if not why or (decision.open and not closed):
+        return
+    causes = () if decision.open else _blocking_causes(decision)
+    if closed and not decision.open and not _should_report_again(view, thread, causes):
+        return
+    message = (
+        build_gate_opened_message(view.routing, decision)
+        if decision.open
+        else build_gate_blocked_message(view.routing, decision, mention=list_owners(blocking))
+    )
+    yield NotifyAction(
+        key=f"{view.channel.id}/{thread.key}/{thread.turn}.{short_hash(decision.open, causes)}/{occasion}",
+        channel=view.channel.id,
+        thread=thread.key,
+        occasion=occasion,
+        message=message,
+        reason=f"{_describe_gate_state(decision, was_closed=closed)}; {why}",
+        at=view.now,
+        loud=not decision.open,
+        replaces=tuple(one.action.key for one in thread.deliveries if one.state == "pending" and not one.attempts),
+        causes=causes,
+        turn=thread.turn,
+        as_of=decision.at,
+        build=_build_times(decision),
+    )
+
+
+def _describe_gate_state(decision: Decision, *, was_closed: bool) -> str:
+    """Return a phrase that states whether the gate closed, is still closed, or is open again."""
+    if decision.open:
+        return "the gate is open again"
+    return "the gate is still closed, with new reasons or as a reminder" if was_closed else "the gate is closed"
+
+
+def _blocking_causes(decision: Decision) -> tuple[Cause, ...]:
+    """Return the reasons that block the gate as causes, without measured values, so that repeats are recognised."""
+    return tuple(
+        sorted(
+            {
+                Cause(
+                    kind="gate",
+                    environment_class=item.environment_class,
+                    scenario=item.scenario,
+                    objective=item.code,
+                    shared=f"requirement {item.requirement}",
+                )
+                for item in decision.items
+                if item.blocks
+            },
+            key=lambda one: (one.shared, one.scenario, one.objective),
+        )
+    )
+
+
+def _should_report_again(view: _GateContext, thread: Thread, causes: tuple[Cause, ...]) -> bool:
+    """Return whether a closed gate has an unreported blocking reason, or a reminder is due.
+
+    A reason that went away is not reported. A message that the channel rejected counts as unreported, unless a user dropped it.
+    """
+    if thread.effective and thread.effective[-1].state == "dead" and thread.effective[-1].receipt is None:
+        return True
+    known: set[Cause] = set()
+    for delivery in thread.effective:
+        known = known | set(delivery.action.causes) if delivery.action.occasion == "gate-blocked" else set()
+    last = thread.last
+    return last is None or not known.issuperset(causes) or view.now >= last.at + view.routing.rules.digest_every.ns
+
+
+def _decide_overrides_used(view: _GateContext, decision: Decision) -> Iterator[NotifyAction]:
+    """Yield a notification for each override that the open gate decision relied on."""
+    for use in decision.overrides if decision.open else ():  # a closed gate has let nothing through
+        why = view.reason("override-used", view.known([use.scenario]), _routing_subject(decision))
+        if not use.refusal and why:
+            message = build_override_used_message(view.routing, decision, use)
+            why = f"the override {use.id} was used; {why}"
+            yield _build_override_action(view, (use.id, use.digest), "override-used", message=message, why=why)
+
+
+def decide_overrides(
+    overrides: Overrides, *, history: HistoryReader, deliveries: Sequence[Delivery], routing: Routing, now: int
+) -> tuple[NotifyAction, ...]:
+    """Return new notifications about overrides that expire soon, one for each override and channel."""
+    in_force = [one for one in overrides.entries if one.id not in overrides.revoked]
+    soon = [one for one in in_force if now < one.expires <= now + routing.rules.expiring_within.ns]
+    soon = [one for one in soon if not any(_is_renewal(other, one) for other in in_force)]
+    found: list[NotifyAction] = []
+    for view in _iter_contexts(history, routing, now=now) if soon else ():
+        for entry in soon:
+            if why := view.reason("override-expiring", view.known([entry.scenario]), entry.subject):
+                message = build_override_expiring_message(routing, entry, now=now)
+                why = f"the override {entry.id} expires within {routing.rules.expiring_within}; {why}"
+                found.append(
+                    _build_override_action(view, (entry.id, entry.digest), "override-expiring", message=message, why=why)
+                )
+    return _drop_known(found, deliveries)
+
+
+def _is_renewal(later: Override, earlier: Override) -> bool:
+    """Return whether ``later`` extends the override ``earlier``: it covers the same failure and expires later."""
+    same = all(getattr(later, key) == getattr(earlier, key) for key in ("scenario", "objective", "subject"))
+    return same and later.expires > earlier.expires and (later.accept.within is None) == (earlier.accept.within is None)
+
+
+def _build_override_action(
+    view: _GateContext, override: tuple[str, str], occasion: Occasion, *, message: Message, why: str
+) -> NotifyAction:
+    """Build a notification about an override, given as its id and digest, with a key that is sent only once."""
+    thread = f"override:{override[0]}"
+    return NotifyAction(
+        key=f"{view.channel.id}/{thread}/{override[1][:16]}/{occasion}",
+        channel=view.channel.id,
+        thread=thread,
+        occasion=occasion,
+        message=message,
+        reason=why,
+        at=view.now,
+    )

@@ -1,0 +1,150 @@
+"""The notification messages about the release gate and its overrides."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+
+from meshkit_chaos.clock import minute
+from meshkit_chaos.gate.decision import FAILURE_CODES, Decision, Item, OverrideUse
+from meshkit_chaos.gate.overrides import Override
+from meshkit_chaos.notify.message_content import Link, Message, Point, Section
+from meshkit_chaos.notify.message_parts import abbreviate_commit, build_facts, ci_links, clip_line, fill_url_template
+from meshkit_chaos.notify.nightly_messages import dashboard_links
+from meshkit_chaos.notify.settings import Routing
+from meshkit_chaos.report.gate_wording import format_labels, item_name, sort_items
+from meshkit_chaos.text_formatting import format_count, format_list
+
+
+def build_gate_blocked_message(routing: Routing, decision: Decision, *, mention: Sequence[str]) -> Message:
+    """Build the message that the gate blocks a release, with the reasons and what would open the gate."""
+    items = [item for item in sort_items(decision) if item.blocks]
+    first = items[0] if items else None
+    rejected = [use for use in decision.overrides if use.refusal]
+    sections = (
+        Section(heading=f"reasons: {len(items)}", points=tuple(_reason_point(item) for item in items)),
+        Section(heading="rejected overrides", points=tuple(_override_point(use) for use in rejected)),
+    )
+    return Message(
+        title=clip_line(f"{routing.project}: the gate is closed for {_format_build_name(decision.subject)}", 200),
+        lead=clip_line(decision.sentence, 600),
+        tone="bad" if any(item.code in FAILURE_CODES for item in items) else "unsure",
+        facts=build_facts(
+            (
+                *_subject_facts(decision.subject),
+                ("policy", decision.policy),
+                ("first bad", _describe_sighting(first, "first_bad")),
+                ("last good", _describe_sighting(first, "last_good")),
+                ("to open", _remedy_without_commands(first) if first else ""),
+            )
+        ),
+        sections=tuple(section for section in sections if section.points),
+        command="\n".join(first.commands) if first else "",
+        command_label="To open the gate",
+        links=(*ci_links(decision.ci_run), *_compare_links(routing, first), *dashboard_links(routing)),
+        mention=tuple(mention),
+    )
+
+
+def build_gate_opened_message(routing: Routing, decision: Decision) -> Message:
+    """Build the message that a closed gate is open again. Its tone is ``unsure`` if overrides were needed."""
+    used = [use for use in decision.overrides if not use.refusal]
+    exceptions = (
+        (Section(heading="accepted by an override", points=tuple(_override_point(use) for use in used)),) if used else ()
+    )
+    return Message(
+        title=clip_line(f"{routing.project}: the gate is open for {_format_build_name(decision.subject)}", 200),
+        lead=clip_line(decision.sentence, 600),
+        tone="unsure" if used else "good",
+        facts=build_facts((*_subject_facts(decision.subject), ("policy", decision.policy))),
+        sections=exceptions,
+        links=(*ci_links(decision.ci_run), *dashboard_links(routing)),
+    )
+
+
+def build_override_used_message(routing: Routing, decision: Decision, use: OverrideUse) -> Message:
+    """Build the message that an override let a result that did not pass through the gate."""
+    return Message(
+        title=clip_line(f"{routing.project}: the override {use.id} was used for {_format_build_name(decision.subject)}", 200),
+        lead=clip_line(use.sentence, 600),
+        tone="unsure",
+        facts=build_facts(
+            (
+                ("scenario", use.scenario),
+                ("objective", use.objective),
+                ("approved", use.identity),
+                *_subject_facts(decision.subject),
+            )
+        ),
+        links=(*ci_links(decision.ci_run), *dashboard_links(routing)),
+    )
+
+
+def build_override_expiring_message(routing: Routing, entry: Override, *, now: int) -> Message:
+    """Build the message that an override expires soon, after which the failure that it accepts blocks again."""
+    hours = (entry.expires - now) // (3600 * 10**9)
+    remaining = format_count(hours // 24, "day") if hours >= 48 else format_count(hours, "hour")
+    return Message(
+        title=clip_line(f"{routing.project}: the override {entry.id} expires in {remaining}", 200),
+        lead=clip_line(
+            f"After {minute(entry.expires)}, the gate no longer accepts this ({entry.accept}). The reason for the override "
+            f"was: {entry.reason}",
+            600,
+        ),
+        tone="unsure",
+        facts=build_facts(
+            (
+                ("scenario", entry.scenario),
+                ("objective", entry.objective),
+                ("ticket", entry.ticket),
+                ("author", entry.author),
+                ("approver", entry.approver),
+                *_subject_facts(entry.subject),
+            )
+        ),
+        links=dashboard_links(routing),
+    )
+
+
+def _remedy_without_commands(item: Item) -> str:
+    """Return a gate item's remedy without its commands, which are shown separately because facts get shortened."""
+    remedy = item.remedy
+    for command in item.commands:
+        remedy = remedy.replace(f": {command}", "").replace(f"; and {command}", "")
+    return remedy
+
+
+def _format_build_name(subject: Mapping[str, str]) -> str:
+    """Return a short name for the build under test: its version, its commit, or else all of its labels."""
+    named = next((f"{key} {abbreviate_commit(subject[key])}" for key in ("version", "commit") if key in subject), "")
+    return named or format_labels(subject)
+
+
+def _subject_facts(subject: Mapping[str, str]) -> tuple[tuple[str, str], ...]:
+    """Return a build's labels as label and value pairs: version, commit and branch, and then the rest as one pair."""
+    first = [key for key in ("version", "commit", "branch") if key in subject]
+    rest = format_list(f"{key}={value}" for key, value in subject.items() if key not in first)
+    return (*((key, abbreviate_commit(subject[key])) for key in first), ("subject", rest))
+
+
+def _describe_sighting(item: Item | None, attribute: str) -> str:
+    """Return the time and build of a gate item's ``first_bad`` or ``last_good`` result, or "" if it has none."""
+    sighting = getattr(item, attribute, None)
+    return f"{minute(sighting.at)}, {_format_build_name(sighting.subject)}" if sighting is not None else ""
+
+
+def _reason_point(item: Item) -> Point:
+    """Convert a reason that blocks the gate to a list item of a message."""
+    return Point(text=clip_line(f"{item_name(item)}: {item.sentence}"), tone="bad" if item.code in FAILURE_CODES else "unsure")
+
+
+def _override_point(use: OverrideUse) -> Point:
+    """Convert a used or rejected override to a list item of a message."""
+    return Point(text=clip_line(f"{use.id}: {use.sentence}"), tone="unsure")
+
+
+def _compare_links(routing: Routing, item: Item | None) -> tuple[Link, ...]:
+    """Return a link to the changes between a blocking item's last good and first bad commit, if they are known."""
+    first = item.last_good.subject.get("commit", "") if item and item.last_good else ""
+    last = item.first_bad.subject.get("commit", "") if item and item.first_bad else ""
+    url = fill_url_template(routing.links.compare, first=first, last=last) if first != last else ""
+    return (Link(text="what changed", url=url),) if url else ()

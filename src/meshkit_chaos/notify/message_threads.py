@@ -1,0 +1,172 @@
+"""Earlier notifications grouped into threads, with each thread's state, causes and waiting reminders.
+
+A thread on a channel is about a failure cause, a night, the gate or an override. A cause's thread starts with a failure and is
+open until its recovery is reported. If the failure returns, the thread starts its next episode.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass
+from functools import cached_property
+from typing import Final
+
+from msgspec import structs
+
+from meshkit_chaos.notify.delivery_types import Delivery, NotifyAction, Occasion
+from meshkit_chaos.notify.failure_cause import UNPROVEN_KINDS, Cause
+from meshkit_chaos.slo import Duration
+
+OPENING_OCCASIONS: Final[frozenset[Occasion]] = frozenset({"first-failure", "environment-dirty", "nightly-missing"})
+ONGOING_OCCASIONS: Final[frozenset[Occasion]] = frozenset({*OPENING_OCCASIONS, "still-failing", "changed"})
+
+
+@dataclass(frozen=True)
+class Thread:
+    """All notifications about one topic, such as a failure cause, on one channel, in order."""
+
+    key: str
+    deliveries: tuple[Delivery, ...]
+
+    @cached_property
+    def effective(self) -> tuple[Delivery, ...]:
+        """The thread's notifications, without those that later ones superseded."""
+        return tuple(one for one in self.deliveries if one.state != "superseded")
+
+    @property
+    def last(self) -> NotifyAction | None:
+        """The thread's newest notification that was not superseded, or None."""
+        return self.effective[-1].action if self.effective else None
+
+    @property
+    def open(self) -> bool:
+        """Whether the thread reports a failure that has not recovered yet."""
+        return self.last is not None and self.last.occasion in ONGOING_OCCASIONS
+
+    @cached_property
+    def episode(self) -> int:
+        """The number of the newest episode (a period from a failure to its recovery), or 0 for an empty thread."""
+        return max((one.action.episode for one in self.deliveries), default=0)
+
+    @cached_property
+    def now(self) -> tuple[Delivery, ...]:
+        """The notifications of the newest episode, including superseded ones."""
+        newest = self.episode
+        return tuple(one for one in self.deliveries if one.action.episode == newest)
+
+    @property
+    def turn(self) -> int:
+        """The sequence number for the next notification of the newest episode."""
+        return max((one.action.turn for one in self.now), default=-1) + 1
+
+    @cached_property
+    def causes(self) -> tuple[Cause, ...]:
+        """Every failure cause that the newest episode reported, the thread's own first."""
+        return tuple(dict.fromkeys(cause for one in self.now for cause in one.action.causes))
+
+    @cached_property
+    def members(self) -> tuple[Cause, ...]:
+        """The individual failure causes of the newest episode, without the cause that stands for a storm."""
+        return tuple(cause for cause in self.causes if not cause.storm)
+
+    @cached_property
+    def causes_by_scenario(self) -> dict[tuple[str, str], tuple[Cause, ...]]:
+        """The individual causes by scenario and environment class, for fast lookup: a storm may have thousands."""
+        found: dict[tuple[str, str], list[Cause]] = {}
+        for cause in self.members:
+            found.setdefault((cause.scenario, cause.environment_class), []).append(cause)
+        return {scope: tuple(causes) for scope, causes in found.items()}
+
+    @property
+    def storm_cause(self) -> Cause | None:
+        """The cause that stands for the whole group if the thread reports a storm, and otherwise None."""
+        return next((cause for cause in self.causes if cause.storm), None)
+
+    @property
+    def invocations(self) -> frozenset[str]:
+        """The ids of the invocations that the newest episode reported."""
+        return frozenset(name for one in self.now for name in one.action.invocations)
+
+    def covers(self, invocation: str) -> bool:
+        """Return whether any notification of this thread, in any episode, reports an invocation."""
+        return any(invocation in one.action.invocations for one in self.deliveries)
+
+    @property
+    def branch(self) -> str | None:
+        """The branch that the thread reports on, or None if an earlier version created all of its notifications."""
+        return next((one.action.branch for one in reversed(self.deliveries) if one.action.branch is not None), None)
+
+    @property
+    def named_branch(self) -> str:
+        """The branch that the first message of the newest episode names, or ""."""
+        first = self.now[0].action.message.facts if self.now else ()
+        return next((fact.value for fact in first if fact.label == "branch"), "")
+
+    @property
+    def failed_at(self) -> int:
+        """The time of the last failure that the newest episode reported, in wall-clock ns, or 0."""
+        return max((one.action.ticket.failed_at for one in self.now if one.action.ticket), default=0)
+
+    @property
+    def waiting(self) -> tuple[NotifyAction, ...]:
+        """The reminders that are waiting and have not been attempted, which a newer one can replace."""
+        return tuple(
+            one.action
+            for one in self.now
+            if one.state == "pending" and not one.attempts and one.action.occasion == "still-failing"
+        )
+
+    def reports_cause(self, cause: Cause) -> bool:
+        """Return whether the newest episode reports a cause. All causes that prove nothing count as the same one."""
+        alike = self.causes_by_scenario.get((cause.scenario, cause.environment_class), ())
+        return cause in alike or (cause.kind in UNPROVEN_KINDS and any(one.kind in UNPROVEN_KINDS for one in alike))
+
+    def next_due(self, interval: Duration) -> int:
+        """Return when the next reminder may be sent, in wall-clock ns. An undeliverable message does not delay it."""
+        if self.waiting:
+            return min(action.not_before for action in self.waiting)
+        effective = [one for one in self.now if one.state != "superseded"]
+        if not effective or effective[-1].state == "dead":
+            return 0
+        last = effective[-1]
+        return max(last.action.at, last.action.not_before, last.settled_at or 0) + interval.ns
+
+    def count_reopenings(self, within: Duration) -> int:
+        """Count how often in a row the failure returned within ``within`` of having recovered."""
+        count, recovered = 0, None
+        for delivery in self.effective:
+            if delivery.action.occasion == "recovered":
+                recovered = delivery.action.at
+            elif delivery.action.occasion in OPENING_OCCASIONS and recovered is not None:
+                count = count + 1 if delivery.action.at - recovered <= within.ns else 0
+                recovered = None
+        return count
+
+
+def group_threads(
+    deliveries: Iterable[Delivery], channel: str, *, renames: Mapping[str, str] | None = None
+) -> dict[str, Thread]:
+    """Group one channel's notifications into threads, by key. ``renames`` maps former scenario ids to current ones."""
+    found: dict[str, list[Delivery]] = {}
+    for one in deliveries:
+        if one.action.channel == channel:
+            found.setdefault(one.action.thread, []).append(_apply_renames(one, renames) if renames else one)
+    ordered = {
+        key: sorted(group, key=lambda one: (one.action.episode, one.action.turn, one.action.at)) for key, group in found.items()
+    }
+    return {key: Thread(key, tuple(group)) for key, group in ordered.items()}
+
+
+def _apply_renames(delivery: Delivery, renames: Mapping[str, str]) -> Delivery:
+    """Return the delivery with the former scenario ids in its causes replaced by the current ones."""
+    causes = tuple(structs.replace(one, scenario=renames.get(one.scenario, one.scenario)) for one in delivery.action.causes)
+    return (
+        delivery
+        if causes == delivery.action.causes
+        else structs.replace(delivery, action=structs.replace(delivery.action, causes=causes))
+    )
+
+
+def get_thread(key: str, by_key: dict[str, Thread]) -> Thread:
+    """Return the thread with this key, or a new empty thread."""
+    return by_key.get(key) or Thread(key, ())

@@ -1,0 +1,164 @@
+"""The decision of which notifications to send when a scheduled nightly run is missing.
+
+A run that never starts cannot report itself, so the policy's schedule is compared with the history. The first missing run is
+reported at once, with mentions, and further ones in reminders. The next run that arrives is also reported.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from itertools import product
+
+from meshkit_chaos.clock import minute
+from meshkit_chaos.gate.evidence import CLOCK_TOLERANCE
+from meshkit_chaos.gate.nightly_schedule import last_due_time, missing_clusters
+from meshkit_chaos.gate.policy import Nightly
+from meshkit_chaos.history.data_model import HistoryReader, PastInvocation
+from meshkit_chaos.notify.channels.channel_settings import Channel
+from meshkit_chaos.notify.delivery_types import Delivery, NotifyAction, Occasion, Ticket
+from meshkit_chaos.notify.failure_cause import Cause
+from meshkit_chaos.notify.message_content import Message
+from meshkit_chaos.notify.message_threads import Thread, get_thread, group_threads
+from meshkit_chaos.notify.nightly_messages import build_nightly_missing_message, build_nightly_resumed_message
+from meshkit_chaos.notify.route_matching import RoutedEvent, explain_route
+from meshkit_chaos.notify.settings import Routing
+from meshkit_chaos.text_formatting import format_list
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class _NightlyContext:
+    """The inputs for deciding one channel's notifications about the nightly run that was scheduled for ``at``.
+
+    ``at`` and ``now`` are wall-clock ns. ``silent``: the clusters that did not report.
+    """
+
+    routing: Routing
+    channel: Channel
+    nightly: Nightly
+    thread: Thread
+    cause: Cause
+    at: int
+    now: int
+    silent: tuple[str, ...]
+
+    @property
+    def reason(self) -> str:
+        """The reason why a missing nightly run is routed to this channel, or "" if no route matches."""
+        subjects = ({}, *({"branch": name} for name in self.nightly.branches))
+        topics = (RoutedEvent(occasion="nightly-missing", subject=one | self.nightly.subject) for one in subjects)
+        return next(filter(None, (explain_route(self.routing, self.channel, topic) for topic in topics)), "")
+
+
+def describe_nightly_status(nightly: Nightly, *, history: HistoryReader, deliveries: Sequence[Delivery], now: int) -> str:
+    """Return a sentence that states whether the last scheduled nightly run is missing, and when that was reported."""
+    at = last_due_time(nightly, now=now)
+    arrived = _find_arrived(nightly, at, history, now=now) if at is not None else []
+    silent = missing_clusters(nightly, arrived)
+    if at is None or (arrived and not silent):
+        return "no nightly run is missing"
+    where = f" in {format_list(silent)}" if silent else ""
+    reports = [one.action for one in deliveries if one.action.causes == (_missing_cause(nightly, partial=bool(silent)),)]
+    reported_at = max((one.at for one in reports if one.occasion == "nightly-missing"), default=None)
+    ended = max((one.at for one in reports if one.occasion == "recovered"), default=0)
+    if reported_at is None or reported_at < ended:
+        return f"the nightly run of {minute(at)} is missing{where}"
+    return f"the nightly run of {minute(at)} is still missing{where}, first reported on {minute(reported_at)}"
+
+
+def decide_nightly(
+    nightly: Nightly, *, history: HistoryReader, deliveries: Sequence[Delivery], routing: Routing, now: int
+) -> tuple[NotifyAction, ...]:
+    """Return new notifications that the last scheduled nightly run is missing, or is reporting again.
+
+    See ``decide_notifications`` for the arguments.
+    """
+    at = last_due_time(nightly, now=now)
+    if at is None:
+        return ()
+    known = {one.action.key for one in deliveries}
+    arrived = _find_arrived(nightly, at, history, now=now)
+    found: list[NotifyAction] = []
+    for channel, partial in product(routing.channels, (False, True) if arrived else (False,)):
+        cause, silent = _missing_cause(nightly, partial=partial), missing_clusters(nightly, arrived) if partial else ()
+        thread = get_thread(cause.key, group_threads(deliveries, channel.id))
+        view = _NightlyContext(
+            routing=routing, channel=channel, nightly=nightly, thread=thread, cause=cause, at=at, now=now, silent=silent
+        )
+        found += _decide_resumed(view, arrived) if arrived and not silent else _decide_missing(view, history)
+    return tuple(one for one in found if one.key not in known)
+
+
+def _find_arrived(nightly: Nightly, scheduled_at: int, history: HistoryReader, *, now: int) -> list[PastInvocation]:
+    """Return the nightly invocations in the history that started between about the scheduled time and now."""
+    return [
+        one
+        for one in history.invocations(since=scheduled_at - CLOCK_TOLERANCE.ns, before=now + 1)
+        if nightly.counts(one.subject)
+    ]
+
+
+def _missing_cause(nightly: Nightly, *, partial: bool) -> Cause:
+    """Return the failure cause for a missing nightly run. ``partial`` means that only some clusters are missing.
+
+    Missing clusters have their own thread, so that a completely missing run is still reported at once.
+    """
+    pairs = " ".join(f"{key}={value}" for key, value in sorted(nightly.subject.items()))
+    return Cause(
+        kind="nightly-missing",
+        shared=f"{nightly.cron} {nightly.timezone} {pairs}".rstrip() + (" in some clusters" if partial else ""),
+    )
+
+
+def _decide_missing(view: _NightlyContext, history: HistoryReader) -> Iterator[NotifyAction]:
+    """Yield the notification or reminder that the nightly run is missing, unless this run was already reported."""
+    if view.thread.failed_at == view.at:
+        return
+    is_reminder = view.thread.open
+    due = view.thread.next_due(view.routing.rules.digest_every) if is_reminder else 0
+    newest = next((one for one in history.invocations(before=view.at) if view.nightly.counts(one.subject)), None)
+    message = build_nightly_missing_message(
+        view.routing, view.cause, view.nightly, expected=view.at, newest=newest, silent=view.silent
+    )
+    why = f"the nightly run of {minute(view.at)} did not report within {view.nightly.grace}"
+    ticket = Ticket(wish="failing", failed_at=view.at)
+    occasion: Occasion = "still-failing" if is_reminder else "nightly-missing"
+    yield from _build_routed_action(
+        view, occasion, message=message, why=why, ticket=ticket, not_before=due if due > view.now else 0
+    )
+
+
+def _decide_resumed(view: _NightlyContext, arrived: Sequence[PastInvocation]) -> Iterator[NotifyAction]:
+    """Yield the notification that the nightly run is reporting again, if it had been reported as missing."""
+    if not view.thread.open:
+        return
+    newest = max(arrived, key=lambda one: one.at)
+    message = build_nightly_resumed_message(view.routing, view.cause, newest, reported_at=view.thread.now[0].action.at)
+    ticket = Ticket(wish="clean", failed_at=view.thread.failed_at, clean=view.routing.rules.close_after)
+    yield from _build_routed_action(view, "recovered", message=message, why="the nightly run is reporting again", ticket=ticket)
+
+
+def _build_routed_action(
+    view: _NightlyContext, occasion: Occasion, *, message: Message, why: str, ticket: Ticket, not_before: int = 0
+) -> Iterator[NotifyAction]:
+    """Yield a notification in the thread about the missing nightly run, if a route sends it to this channel."""
+    begins = occasion == "nightly-missing"
+    episode, turn = (view.thread.episode + 1, 0) if begins else (view.thread.episode, view.thread.turn)
+    if not view.reason:
+        return
+    yield NotifyAction(
+        key=f"{view.channel.id}/{view.cause.key}/{episode}/{turn}/{occasion}",
+        channel=view.channel.id,
+        thread=view.cause.key,
+        occasion=occasion,
+        message=message,
+        reason=f"{why}; {view.reason}",
+        at=view.now,
+        loud=begins,
+        not_before=not_before,
+        replaces=() if begins else tuple(one.key for one in view.thread.waiting),
+        ticket=ticket,
+        causes=(view.cause,),
+        episode=episode,
+        turn=turn,
+    )

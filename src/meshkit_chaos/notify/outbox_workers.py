@@ -1,0 +1,164 @@
+"""The workers that drain the outbox, one per channel in parallel, so that a slow channel blocks no other.
+
+A worker does one step at a time (claim, send or look up, record the outcome), and returns when to do the next. It never sleeps,
+so a whole outbox can be tested in virtual time. ``flush`` adds the threads, the pauses, a deadline, and a way to stop after the
+current request. An exception from a sender is our bug: the row records that the message may have arrived, and the observer is
+notified.
+"""
+
+from __future__ import annotations
+
+import os
+import random
+import secrets
+import socket
+import threading
+from collections.abc import Callable, Mapping
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import dataclass, field
+from typing import Final, Protocol
+
+from meshkit_chaos.clock import Clock
+from meshkit_chaos.errors import ChaosError
+from meshkit_chaos.notify.delivery_types import Delivery, LookupFailed, LookupResult, MaybeDelivered, SendOutcome
+from meshkit_chaos.notify.outbox import Outbox
+from meshkit_chaos.notify.outbox_claims import Claim, ClaimQueue, RedactFunction, SenderTraits, Wait
+from meshkit_chaos.notify.retry_policy import SECOND, RandomSource, RetryPolicy
+from meshkit_chaos.notify.sender_protocol import Sender
+from meshkit_chaos.slo import Duration
+
+DEFAULT_RETRY_POLICY: Final = RetryPolicy()
+
+
+class DeliveryObserver(Protocol):
+    """An observer of delivery attempts, whose methods may be called from any thread."""
+
+    def on_attempt(self, delivery: Delivery) -> None:
+        """Handle the result of one delivery attempt."""
+        ...
+
+    def on_bug(self, delivery: Delivery, error: Exception) -> None:
+        """Handle an exception that a sender raised instead of returning an outcome."""
+        ...
+
+
+@dataclass(slots=True)
+class RecordingObserver:
+    """A delivery observer that collects all attempts and exceptions for later inspection."""
+
+    attempts: list[Delivery] = field(default_factory=list)
+    bugs: list[Exception] = field(default_factory=list)
+
+    def on_attempt(self, delivery: Delivery) -> None:
+        """Record a delivery attempt."""
+        self.attempts.append(delivery)
+
+    def on_bug(self, delivery: Delivery, error: Exception) -> None:
+        """Record an exception that a sender raised."""
+        del delivery
+        self.bugs.append(error)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class WorkerOptions:
+    """The options of outbox workers: retry policy, source of randomness, secret redaction and worker name."""
+
+    retry_policy: RetryPolicy = DEFAULT_RETRY_POLICY
+    rng: RandomSource = random.random
+    redact: RedactFunction = str
+    worker: str = ""
+
+
+class ChannelWorker:
+    """A worker that sends the due outbox notifications of one channel."""
+
+    def __init__(
+        self, channel: str, sender: Sender, outbox: Outbox, *, options: WorkerOptions, observer: DeliveryObserver
+    ) -> None:
+        self._sender = sender
+        self._outbox = outbox
+        self._observer = observer
+        self._worker = options.worker or worker_name()
+        traits = SenderTraits(channel=channel, rates=sender.rates, when_unsure=sender.ambiguity_policy, lag=sender.lag)
+        self._claims = ClaimQueue(
+            outbox.database, traits, policy=options.retry_policy, rng=options.rng, now=outbox.now, redact=options.redact
+        )
+
+    def step(self) -> Wait | Delivery | None:
+        """Process one outbox row and return its delivery. Otherwise, return when to try again, or None if no work is left.
+
+        Raises HistoryProblem.
+        """
+        retry = self._outbox.database.retry
+        with self._outbox.turn:
+            claim = retry(self._claims.claim, f"{self._worker}/{secrets.token_hex(4)}")
+        if not isinstance(claim, Claim):
+            return claim
+        outcome = self._attempt(claim)
+        with self._outbox.turn:
+            delivery = retry(self._claims.record_outcome, claim, outcome)
+        self._observer.on_attempt(delivery)
+        return delivery
+
+    def _attempt(self, claim: Claim) -> SendOutcome | LookupResult:
+        """Send or look up a claimed notification. A sender's exception is reported, and gives an unknown outcome."""
+        try:
+            if claim.do == "look":
+                return self._sender.look_up(claim.delivery.action, claim.thread)
+            return self._sender.send(claim.delivery.action, claim.thread)
+        except Exception as error:  # noqa: BLE001  # the message may have arrived anyway
+            self._observer.on_bug(claim.delivery, error)
+            why = f"internal error: {type(error).__name__}"
+            return LookupFailed(why=why, retry=True) if claim.do == "look" else MaybeDelivered(why=why)
+
+
+def worker_name() -> str:
+    """Return "HOST:PID", which shows users the process that has claimed an outbox row."""
+    return f"{socket.gethostname()}:{os.getpid()}"
+
+
+def flush(
+    outbox: Outbox,
+    senders: Mapping[str, Sender],
+    *,
+    wait: Duration,
+    clock: Clock,
+    observer: DeliveryObserver,
+    options: WorkerOptions | None = None,
+    stop: threading.Event | None = None,
+) -> None:
+    """Send these channels' pending notifications, until none is due within ``wait`` from now or ``stop`` is set.
+
+    This also waits for rows that other processes are sending. The first error, such as HistoryProblem, is raised after all
+    workers have ended.
+    """
+    stopped = stop or threading.Event()
+    deadline = clock.monotonic_ns() + wait.ns
+    workers = [
+        ChannelWorker(channel, sender, outbox, options=options or WorkerOptions(), observer=observer)
+        for channel, sender in senders.items()
+    ]
+    if not workers:
+        return
+    with ThreadPoolExecutor(max_workers=len(workers), thread_name_prefix="courier") as pool:
+        futures = [pool.submit(_run_worker, worker.step, deadline=deadline, clock=clock, stop=stopped) for worker in workers]
+    errors = [error for future in futures if (error := future.exception()) is not None]
+    for error in sorted(errors, key=lambda one: isinstance(one, ChaosError)):
+        raise error
+
+
+def _run_worker(step: Callable[[], Wait | Delivery | None], *, deadline: int, clock: Clock, stop: threading.Event) -> None:
+    """Call ``step`` repeatedly, pausing as it requests, until no work is due before the deadline or ``stop`` is set."""
+    while not stop.is_set():
+        result = step()
+        if result is None:
+            return
+        if isinstance(result, Wait):
+            pause = result.until - result.at
+            if pause > deadline - clock.monotonic_ns():
+                return
+            stop.wait(min(pause, _MAX_PAUSE_NS) / SECOND)
+
+
+_MAX_PAUSE_NS: Final = 30 * SECOND
+"""The longest sleep before the outbox is checked again, because other workers may have changed it."""

@@ -1,0 +1,90 @@
+"""Read the routes file, and open its channels with their secrets."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass
+from pathlib import Path
+from types import MappingProxyType
+
+from meshkit_chaos.clock import SystemClock
+from meshkit_chaos.errors import CannotRun, UsageError
+from meshkit_chaos.input_files import read_document, refused
+from meshkit_chaos.logs import add_redactor, logger
+from meshkit_chaos.measure.server_access import SourceSecrets
+from meshkit_chaos.notify.sender_protocol import Sender
+from meshkit_chaos.notify.settings import Routing
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class RoutesFile:
+    """A loaded routes file, with its directory and the secrets that its channels use."""
+
+    routing: Routing
+    secrets: SourceSecrets
+    folder: Path
+
+
+def read_routes(file: Path) -> RoutesFile:
+    """Load the routes file. Raises UsageError if it is missing, and DocumentError with all problems if it is invalid."""
+    from meshkit_chaos.measure.server_access import SourceSecrets  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.notify.routes_loader import load_routing  # noqa: PLC0415  # start-up time
+
+    if not file.exists():
+        raise UsageError(
+            f"the routes file {file} does not exist",
+            hint="pass its path with --routes, or create it with `meshkit-chaos notify init`",
+        )
+    data = read_document(file)
+    loaded = load_routing(data, path=str(file))
+    if loaded.value is None:
+        raise refused(loaded.problems, {str(file): data})
+    secrets = SourceSecrets(folder=file.parent)
+    add_redactor(secrets.redact)
+    return RoutesFile(routing=loaded.value, secrets=secrets, folder=file.parent)
+
+
+def open_channel(ways: RoutesFile, channel: str, *, elsewhere: Mapping[str, str] = MappingProxyType({})) -> Sender:
+    """Open the sender of one notification channel. Raises CannotRun if one of its secrets is missing.
+
+    ``assumed_variables`` are environment variables that are unset here, but will be set where the channel is used.
+    """
+    from meshkit_chaos.notify.channels.sender_context import SenderContext  # noqa: PLC0415  # start-up time
+
+    around = SenderContext(
+        secrets=ways.secrets,
+        clock=SystemClock(),
+        folder=ways.folder,
+        rules=ways.routing.rules,
+        owners=ways.routing.owners,
+        variables={**elsewhere, **os.environ},
+    )
+    return ways.routing.channel(channel).open(around)
+
+
+@contextlib.contextmanager
+def opened_channels(ways: RoutesFile, names: frozenset[str]) -> Iterator[dict[str, Sender]]:
+    """Provide the senders of the named channels, and close them afterwards.
+
+    A channel that is unknown or cannot be opened is omitted with a warning.
+    """
+    opened: dict[str, Sender] = {}
+    known = {channel.id for channel in ways.routing.channels}
+    try:
+        for name in sorted(names):
+            if name not in known:
+                logger.warning(
+                    f"{name}: this channel is not in {ways.routing.path}; drop its pending messages with `notify resolve "
+                    "KEY --drop`"
+                )
+                continue
+            try:
+                opened[name] = open_channel(ways, name)
+            except CannotRun as error:
+                logger.warning(f"{name}: {error.message}" + (f"\nhint: {error.hint}" if error.hint else ""))
+        yield opened
+    finally:
+        for sender in opened.values():
+            sender.close()

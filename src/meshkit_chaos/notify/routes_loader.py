@@ -1,0 +1,147 @@
+"""Parsing and linting of the routes file, ``chaos-notify.yaml``, into immutable settings.
+
+The caller reads the file. The result is either the settings with any warnings, or all problems at once. It never contains a
+secret: a literal secret is rejected without being shown.
+"""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Iterator
+from dataclasses import replace
+from typing import Annotated, Any, Final, TypeVar
+
+from meshkit_chaos.config.annotations import Field
+from meshkit_chaos.config.problem_collector import Location, ProblemCollector
+from meshkit_chaos.config.validation import LoadResult, make_load_result, merge_with_yaml_problems, validate_against_model
+from meshkit_chaos.config.yaml_nodes import YamlNode, parse_yaml
+from meshkit_chaos.errors import Problem
+from meshkit_chaos.notify.channels.registry import ChannelText, channel_grammar
+from meshkit_chaos.notify.routes_grammar import LinksText, NotifyText, RouteText, RulesText
+from meshkit_chaos.notify.routes_lint import lint_labels, lint_routing
+from meshkit_chaos.notify.rules import NotifyRules
+from meshkit_chaos.notify.settings import LinkTemplates, Route, Routing
+from meshkit_chaos.scenario.lint.label_names import ScenarioLabels
+
+_MIN_SECRET_LENGTH: Final = 8
+Value = TypeVar("Value")
+
+
+def load_routing(data: bytes, *, path: str, labels: ScenarioLabels | None = None) -> LoadResult[Routing]:
+    """Parse and lint a routes file. ``labels``: the owners, modules and tags of the scenarios, if they are known."""
+    composed = parse_yaml(data, path=path)
+    if composed.root is None:
+        return make_load_result(None, composed.problems)
+    findings = ProblemCollector(path, composed.root)
+    grammar = _grammar(composed.root.data, Location(findings, ()))
+    text, problems = (
+        validate_against_model(grammar, composed.root.data, root=composed.root, path=path) if grammar else (None, [])
+    )
+    value = None
+    if text is not None:
+        value = _build_routing(text, path=path, digest=hashlib.sha256(data).hexdigest())
+        lint_routing(text, value, at=Location(findings, ()))
+        lint_labels(value, labels or ScenarioLabels(), at=Location(findings, ()))
+    masked = (_hide_possible_secret(problem, composed.root) for problem in problems)
+    return make_load_result(value, merge_with_yaml_problems(composed, (*masked, *findings.problems)))
+
+
+def _grammar(data: object, at: Location) -> type[NotifyText] | None:
+    """Return the file's grammar, with the plug-in channels that the file uses; None if one of them cannot be loaded."""
+    channel: Any = channel_grammar(data.get("channels") if isinstance(data, dict) else None, at=at.child("channels"))
+    if channel is None:
+        return None
+    if channel is ChannelText:
+        return NotifyText
+    annotations = {"channels": Annotated[list[channel], Field(min_length=1)]}
+    return type(
+        "PluginNotifyText", (NotifyText,), {"__annotations__": annotations, "channels": NotifyText.model_fields["channels"]}
+    )
+
+
+def _hide_possible_secret(problem: Problem, root: YamlNode) -> Problem:
+    """Change an unknown-key problem in a channel to MC405, which hides the source line, if the value may be a secret."""
+    channels = root.child("channels")
+    if problem.rule != "MC011" or channels is None:
+        return problem
+    at = (problem.line, problem.column)
+    value = next((node for place, node in _walk_keys(channels) if place == at), None)
+    if value is None or not any(len(text) >= _MIN_SECRET_LENGTH for text in _iter_literal_strings(value)):
+        return problem
+    return replace(problem, rule="MC405", message=f"{problem.message}; its value is not shown, because it may be a secret")
+
+
+def _walk_keys(node: YamlNode) -> Iterator[tuple[tuple[int, int], YamlNode]]:
+    """Yield the line and column of every mapping key below a YAML node, together with the key's value."""
+    children = node.children or ()
+    if isinstance(children, dict):
+        yield from ((position, children[key]) for key, position in (node.keys or {}).items() if key in children)
+    for child in children.values() if isinstance(children, dict) else children:
+        yield from _walk_keys(child)
+
+
+def _iter_literal_strings(node: YamlNode, key: str = "") -> Iterator[str]:
+    """Yield all string values below a YAML node, except the ``env`` and ``file`` values of secret references."""
+    if isinstance(node.children, dict):
+        for name, child in node.children.items():
+            yield from _iter_literal_strings(child, name)
+    elif isinstance(node.children, list):
+        for child in node.children:
+            yield from _iter_literal_strings(child, key)
+    elif isinstance(node.data, str) and key not in ("env", "file"):
+        yield node.data
+
+
+def _build_routing(text: NotifyText, *, path: str, digest: str) -> Routing:
+    """Convert a parsed routes file to its settings, with defaults filled in."""
+    return Routing(
+        path=path,
+        digest=digest,
+        project=text.project,
+        channels=tuple(one.settings() for one in text.channels),
+        routes=tuple(_build_route(one) for one in text.routes),
+        owners=tuple(one.settings(name) for name, one in (text.owners or {}).items()),
+        rules=_build_rules(text.rules or RulesText()),
+        links=_build_links(text.links or LinksText()),
+        nightly=dict(text.nightly or {}),
+    )
+
+
+def _build_route(text: RouteText) -> Route:
+    """Convert a parsed route to its settings."""
+    return Route(
+        id=text.id,
+        to=tuple(dict.fromkeys(text.to)),
+        occasions=tuple(dict.fromkeys(text.occasions or ())),
+        severity=text.severity or "",
+        scenarios=tuple(text.scenarios or ()),
+        owners=tuple(text.owners or ()),
+        modules=tuple(text.modules or ()),
+        tags=tuple(text.tags or ()),
+        environment_class=text.environment_class or "",
+        subject=dict(text.subject or {}),
+    )
+
+
+def _build_rules(text: RulesText) -> NotifyRules:
+    """Convert the parsed ``rules`` section to notification rules, with defaults filled in."""
+    defaults = NotifyRules()
+    return NotifyRules(
+        storm_at=text.storm_at or defaults.storm_at,
+        digest_every=_or_default(text.digest_every, defaults.digest_every),
+        close_after=text.close_after or defaults.close_after,
+        reopen_within=_or_default(text.reopen_within, defaults.reopen_within),
+        flapping_after=text.flapping_after or defaults.flapping_after,
+        unproven_after=text.unproven_after or defaults.unproven_after,
+        expiring_within=_or_default(text.expiring_within, defaults.expiring_within),
+    )
+
+
+def _build_links(text: LinksText) -> LinkTemplates:
+    """Convert the parsed ``links`` section to link templates."""
+    return LinkTemplates(invocation=text.invocation or "", compare=text.compare or "", dashboard=text.dashboard or "")
+
+
+def _or_default(value: Value | None, default: Value) -> Value:
+    """Return the value, or the default if the value is None."""
+    return default if value is None else value

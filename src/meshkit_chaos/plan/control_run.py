@@ -1,0 +1,57 @@
+"""Derivation of a control run's plan: the same timing and phases as a run, but without its faults.
+
+A wait for a condition that only a fault would cause continues after its timeout.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from msgspec import structs
+
+from meshkit_chaos.plan.plan_graph import AdjustNode, HoldNode, InjectNode, Node, OmittedFaultNode, Plan, RevertNode, UntilNode
+from meshkit_chaos.slo import Duration
+
+_EXTRA_SAMPLES = 3  # the same margin that a real run waits after an observation
+
+
+def without_faults(plan: Plan) -> Plan:
+    """Return the plan of the control run for a plan, with its faults replaced by no-ops."""
+    return structs.replace(plan, nodes=(*(_to_control_node(node, plan) for node in plan.nodes), *_rollback_placeholders(plan)))
+
+
+def _to_control_node(node: Node, plan: Plan) -> Node:
+    """Return a node's equivalent in a control run, which injects nothing and never aborts on a timeout."""
+    match node:
+        case InjectNode():
+            return OmittedFaultNode(id=node.id, after=node.after, injection=node.id, fault=node.step.fault)
+        case RevertNode():
+            return OmittedFaultNode(
+                id=node.id, after=node.after, injection=node.injection, fault=_fault_name_of(node.injection, plan), undo=True
+            )
+        case AdjustNode():
+            return HoldNode(id=node.id, after=node.after, lasting=Duration(0))
+        case UntilNode():
+            return structs.replace(node, or_go_on=True)
+    return node
+
+
+def _fault_name_of(injection: str, plan: Plan) -> str:
+    """Return the name of the fault that an injection node injects, or an empty string if there is no such node."""
+    return next((node.step.fault for node in plan.nodes if isinstance(node, InjectNode) and node.id == injection), "")
+
+
+def _rollback_placeholders(plan: Plan) -> Iterator[Node]:
+    """Yield nodes that wait out the observation time, then mark where the rollback would revert each fault."""
+    reverted = {node.injection for node in plan.nodes if isinstance(node, RevertNode)}
+    active = [node.id for node in plan.nodes if isinstance(node, InjectNode) and node.id not in reverted]
+    if not active:
+        return
+    observations = [objective.observed_for for objective in plan.scenario.objectives if objective.type.starts_at == "injection"]
+    duration = max(observations, default=Duration(0)) + plan.round_every * _EXTRA_SAMPLES
+    last = "left-out.watched"
+    yield HoldNode(id=last, after=tuple(node.id for node in plan.nodes), lasting=duration)
+    for injection in reversed(active):
+        name = f"{injection}.left-out"
+        yield OmittedFaultNode(id=name, after=(last,), injection=injection, fault=_fault_name_of(injection, plan), undo=True)
+        last = name

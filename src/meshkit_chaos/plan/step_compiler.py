@@ -1,0 +1,206 @@
+"""Compilation of scenario steps into a dependency graph, with repetitions, ramps and random choices expanded.
+
+Everything that can be decided before the run is decided here. Nodes are listed after their predecessors. A node's id, up to the
+first dot, is the id of its step.
+"""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Iterable
+from dataclasses import dataclass, field
+
+from msgspec import structs
+
+from meshkit_chaos.faults import CATALOGUE, Fault
+from meshkit_chaos.plan.plan_graph import AdjustNode, HoldNode, InjectNode, Node, RevertNode, UntilNode
+from meshkit_chaos.plan.target_selection import candidates_of, choose_targets, requested_target_count
+from meshkit_chaos.scenario.model import (
+    FaultStep,
+    ParallelStep,
+    RepeatStep,
+    RevertStep,
+    Step,
+    Target,
+    UntilStep,
+    WaitStep,
+)
+from meshkit_chaos.slo import Duration
+
+_ZERO = Duration(0)
+Predecessors = tuple[str, ...]
+
+
+def fault_steps(steps: Iterable[Step]) -> Iterable[FaultStep]:
+    """Yield every fault step, including nested ones, in file order."""
+    for step in steps:
+        match step:
+            case FaultStep():
+                yield step
+            case ParallelStep():
+                for branch in step.branches:
+                    yield from fault_steps(branch)
+            case RepeatStep():
+                yield from fault_steps(step.steps)
+
+
+def compile_steps(steps: tuple[Step, ...], *, members: tuple[str, ...] = (), seed: int = 0) -> tuple[Node, ...]:
+    """Compile nested steps into a graph of plan nodes. A fault with a hold becomes inject, hold and revert nodes."""
+    compiler = _StepCompiler(members=members, seed=seed)
+    compiler.add_steps(steps, (), "")
+    return tuple(compiler.nodes)
+
+
+def step_of(node: str) -> str:
+    """Return the id of the step that a plan node belongs to."""
+    return node.partition(".")[0]
+
+
+def seeded_jitter(limit: Duration, *, seed: int, node: str) -> Duration:
+    """Return a random duration up to ``limit``, in whole milliseconds, that depends only on the seed and node."""
+    number = int.from_bytes(hashlib.sha256(f"{seed}/{node}/jitter".encode()).digest()[:8], "big")
+    return Duration(number * (limit.ns // 10**6 + 1) // 2**64 * 10**6)
+
+
+def _ordered_union(first: Predecessors, second: Predecessors) -> Predecessors:
+    """Merge two tuples of node ids in order, without duplicates."""
+    return tuple(dict.fromkeys((*first, *second)))
+
+
+@dataclass(slots=True, kw_only=True)
+class _StepCompiler:
+    """A builder of plan nodes from scenario steps.
+
+    Its methods take the ids of the preceding nodes as ``after``, and return the ids that the next step must follow. ``suffix``
+    identifies the repetition (``.2``, or ``.2.1`` if nested), and is part of every node id.
+    """
+
+    members: tuple[str, ...]
+    seed: int
+    nodes: list[Node] = field(default_factory=list)
+
+    def add_steps(self, steps: tuple[Step, ...], after: Predecessors, suffix: str) -> Predecessors:
+        """Add the nodes of steps that run in sequence, and return the ids of the last nodes."""
+        for step in steps:
+            after = self.step(step, after, suffix)
+        return after
+
+    def step(self, step: Step, after: Predecessors, suffix: str) -> Predecessors:
+        """Add the nodes of one step, and return the ids of its last nodes."""
+        match step:
+            case FaultStep():
+                return self._add_fault_step(step, after, suffix)
+            case WaitStep():
+                duration = step.wait + seeded_jitter(step.jitter, seed=self.seed, node=step.id + suffix)
+                return self._add_hold(step.id + suffix, after, duration)
+            case UntilStep():
+                return self._add_until(step, step.id + suffix, after)
+            case RevertStep():
+                return self._add_reverts(step, after, suffix)
+            case ParallelStep():
+                ends = [self.add_steps(branch, after, suffix) for branch in step.branches]
+                return tuple(dict.fromkeys(name for end in ends for name in end))
+            case RepeatStep():
+                return self._add_repeat(step, after, suffix)
+
+    def _add_repeat(self, step: RepeatStep, after: Predecessors, suffix: str) -> Predecessors:
+        """Add the nodes of every repetition, including waits for the interval and jitter."""
+        due: Predecessors = ()
+        for number in range(1, step.times + 1):
+            repetition = f"{suffix}.{number}"
+            after, due = _ordered_union(after, due), ()
+            if step.every > _ZERO and number < step.times:
+                due = self._add_hold(f"{step.id}{repetition}.every", after, step.every)
+            jitter = seeded_jitter(step.jitter, seed=self.seed, node=step.id + repetition)
+            if jitter > _ZERO:
+                after = self._add_hold(f"{step.id}{repetition}.jitter", after, jitter)
+            after = self.add_steps(step.steps, after, repetition)
+        return after
+
+    def _add_fault_step(self, step: FaultStep, after: Predecessors, suffix: str) -> Predecessors:
+        """Add the nodes of a fault step: its ``when`` condition, then one injection, or one per member in turn."""
+        if step.when is not None:
+            after = self._add_until(step.when, f"{step.id}{suffix}.when", after)
+        fault = CATALOGUE.get(step.fault)
+        if fault is None or not fault.in_turn:
+            return self._add_injection(step, fault, step.id + suffix, after)
+        pause = Duration.parse(str(fault.completed(step.parameters)["pause"]))
+        for number, member in enumerate(self._rolling_order(step), start=1):
+            if number > 1 and pause > _ZERO:
+                after = self._add_hold(f"{step.id}{suffix}.{number}.pause", after, pause)
+            if number > 1 and step.between is not None:
+                after = self._add_until(step.between, f"{step.id}{suffix}.{number}.between", after)
+            member_step = structs.replace(step, target=Target(names=(member,)))
+            after = self._add_injection(member_step, fault, f"{step.id}{suffix}.{number}", after)
+        return after
+
+    def _rolling_order(self, step: FaultStep) -> tuple[str, ...]:
+        """Return the members that a fault targets one at a time, chosen and ordered by the seed."""
+        candidates = candidates_of(step.target, members=self.members, roles={})
+        chosen = choose_targets(
+            candidates, count=requested_target_count(step.target, len(candidates)), seed=self.seed, node=step.id
+        )
+        return tuple(
+            sorted(chosen, key=lambda member: hashlib.sha256(f"{self.seed}/{step.id}/{member}/turn".encode()).digest())
+        )
+
+    def _add_injection(self, step: FaultStep, fault: Fault | None, name: str, after: Predecessors) -> Predecessors:
+        """Add one injection with its ramp, hold and revert nodes, and return the ids of the last nodes."""
+        self.nodes.append(InjectNode(id=name, after=after, step=step, deadline=_ZERO))
+        ramped = self._add_ramp(step, fault, name)
+        last: Predecessors = ramped or (name,)
+        if step.hold is not None:
+            last = _ordered_union(self._add_hold(f"{name}.hold", (name,), step.hold), ramped)
+        elif fault is None or not (fault.momentary or fault.in_turn):
+            return last
+        self.nodes.append(RevertNode(id=f"{name}.revert", after=last, injection=name))
+        return (f"{name}.revert",)
+
+    def _add_ramp(self, step: FaultStep, fault: Fault | None, name: str) -> Predecessors:
+        """Add a wait node and an adjust node per ramp step. Return the last id, or nothing if there is no ramp."""
+        ramp = step.ramp
+        parameter = (
+            next((candidate for candidate in fault.parameters if ramp and candidate.name == ramp.parameter), None)
+            if fault
+            else None
+        )
+        if ramp is None or fault is None or parameter is None:
+            return ()
+        last: Predecessors = (name,)
+        given = fault.completed(step.parameters)
+        for number in range(1, ramp.steps + 1):
+            duration = Duration(ramp.over.ns * number // ramp.steps - ramp.over.ns * (number - 1) // ramp.steps)
+            last = self._add_hold(f"{name}.ramp.{number}.wait", last, duration)
+            value = parameter.between(given[ramp.parameter], ramp.to, number / ramp.steps)
+            changed = structs.replace(step, parameters={**given, ramp.parameter: value})
+            self.nodes.append(AdjustNode(id=f"{name}.ramp.{number}", after=last, injection=name, step=changed))
+            last = (f"{name}.ramp.{number}",)
+        return last
+
+    def _add_reverts(self, step: RevertStep, after: Predecessors, suffix: str) -> Predecessors:
+        """Add revert nodes, newest first, for the named step's injections in this repetition, or else for all of them."""
+        injections = [node.id for node in self.nodes if isinstance(node, InjectNode) and step_of(node.id) == step.revert]
+        prefix = step.revert + suffix
+        selected = (
+            [name for name in injections if name == prefix or name.startswith(prefix + ".")] or injections or [step.revert]
+        )
+        for place, injection in enumerate(reversed(selected), start=1):
+            name = step.id + suffix if len(selected) == 1 else f"{step.id}{suffix}.{place}"
+            known = tuple(node.id for node in self.nodes if node.id == injection)
+            ramped = tuple(node.id for node in self.nodes if isinstance(node, AdjustNode) and node.injection == injection)[-1:]
+            self.nodes.append(RevertNode(id=name, after=_ordered_union(after, known + ramped), injection=injection))
+            after = (name,)
+        return after
+
+    def _add_hold(self, name: str, after: Predecessors, duration: Duration) -> Predecessors:
+        """Add a node that waits for a fixed time, and return its id."""
+        self.nodes.append(HoldNode(id=name, after=after, lasting=duration))
+        return (name,)
+
+    def _add_until(self, step: UntilStep, name: str, after: Predecessors) -> Predecessors:
+        """Add a node that waits for an indicator, and return its id."""
+        node = UntilNode(
+            id=name, after=after, indicator=step.until, timeout=step.timeout, or_go_on=step.or_go_on, state=step.state
+        )
+        self.nodes.append(node)
+        return (name,)

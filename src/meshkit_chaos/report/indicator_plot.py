@@ -1,0 +1,263 @@
+"""An SVG chart of one indicator over the time of a run.
+
+From top to bottom, it has a row for each measured objective (the injection or revert, the recovery interval and the limit), the
+values as a step line with the threshold, a ribbon of good, bad and unknown periods, and the time axis. It handles no points,
+one point, equal values, NaN, and very many points.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Final
+
+from markupsafe import Markup
+from msgspec import Struct
+
+from meshkit_chaos.judge.verdict import VerdictName
+from meshkit_chaos.report import svg
+from meshkit_chaos.report.chart_axes import TimeAxis, ValueAxis, fit_value_axis
+from meshkit_chaos.report.event_descriptions import format_offset
+from meshkit_chaos.report.plot_downsampling import (
+    StatePeriod,
+    downsample,
+    find_state_periods,
+    simplify_periods,
+    split_step_segments,
+)
+from meshkit_chaos.report.report_data import Plot
+from meshkit_chaos.slo import Band
+
+_ROW_HEIGHT: Final = 32
+_BODY_HEIGHT: Final = 92
+_RIBBON_HEIGHT: Final = 10
+_TICK_AREA_HEIGHT: Final = 22
+_LABEL_WIDTH: Final = 24  # percent of the width that a label needs on the smallest screen
+_MIN_FLAG_GAP: Final = 0.5  # percent; closer flags are drawn as one
+_VIEWBOX_WIDTH: Final = 10_000  # the step line's own coordinates, stretched to the chart's width
+
+
+class PlotMark(Struct, frozen=True, kw_only=True):
+    """A measured objective to draw on an indicator's chart.
+
+    ``acted``: when the injection or revert started and was acknowledged. The indicator recovered within ``[lo, hi]``, and
+    ``hi`` is None if no recovery was seen. The deadline is ``limit_ns`` after ``acted``, so it is an interval too.
+    """
+
+    name: str
+    verdict: VerdictName
+    acted: tuple[int, int]
+    lo: int
+    hi: int | None
+    limit_ns: int
+    text: str
+    limit: str
+
+
+def draw_indicator(
+    plot: Plot, *, axis: TimeAxis, marks: Sequence[PlotMark] = (), windows: Sequence[tuple[int, int]] = (), class_: str = "plot"
+) -> Markup:
+    """Draw an indicator's values over time as SVG, with measured objectives. ``windows``: when a fault was active."""
+    top = len(marks) * _ROW_HEIGHT + 6
+    bottom = top + _BODY_HEIGHT
+    runs = split_step_segments(downsample(plot.points, axis))
+    values = tuple(value for run in runs for _, value in run)
+    scale = fit_value_axis((*values, *_threshold_bounds(plot.band)), top=top, bottom=bottom)
+    shades = simplify_periods(find_state_periods(plot.points), axis)
+    return svg.drawing(
+        *(_draw_fault_shade(axis, window, top=top, bottom=bottom) for window in windows),
+        *_draw_grid(axis, scale),
+        *_draw_threshold(plot.band, scale),
+        *(_draw_state_shade(axis, stretch, top=top, bottom=bottom) for stretch in shades if stretch.state != "good"),
+        _draw_step_line(runs, axis=axis, scale=scale),
+        *(_draw_ribbon(axis, stretch, y=bottom + 4) for stretch in shades),
+        *(part for row, mark in enumerate(marks) for part in _draw_objective(axis, mark, row=row, bottom=bottom)),
+        *draw_time_labels(axis, y=bottom + _RIBBON_HEIGHT + 16),
+        *(() if shades else _draw_no_data((top + bottom) / 2)),
+        height=bottom + _RIBBON_HEIGHT + _TICK_AREA_HEIGHT,
+        label=describe_plot(plot, axis=axis),
+        class_=class_,
+    )
+
+
+def describe_plot(plot: Plot, *, axis: TimeAxis) -> str:
+    """Return the alternative text of an indicator's chart, which lists the periods in which it was not good."""
+    periods = find_state_periods(plot.points)
+    parts = [
+        f"{stretch.state} from {format_offset(stretch.start, axis.zero)} to {format_offset(stretch.end, axis.zero)}"
+        for stretch in periods
+        if stretch.state != "good"
+    ]
+    shown = "; ".join(parts[:6]) + (f"; and {len(parts) - 6} more periods" if len(parts) > 6 else "")
+    state = shown or ("good throughout" if periods else "no data")
+    return f"{plot.indicator}, good if {plot.band}: {state}."
+
+
+def _threshold_bounds(threshold: Band) -> tuple[float, ...]:
+    """Return the one or two boundary values of an indicator's threshold."""
+    return (threshold.value,) if threshold.upper is None else (threshold.value, threshold.upper)
+
+
+def _draw_grid(axis: TimeAxis, scale: ValueAxis) -> list[Markup]:
+    """Draw the SVG grid lines of the chart, and the labels of its value axis."""
+    lines = [svg.vertical_line(axis.at(t), top=scale.top, bottom=scale.bottom, class_="grid") for t, _ in axis.ticks()]
+    for value, label in scale.ticks():
+        y = scale.at(value)
+        lines.append(svg.horizontal_line(0, 100, y=y, class_="grid"))
+        lines.append(svg.text(label, x=0, y=round(y + 4, 1), dx=-7, anchor="end", class_="tick"))
+    return lines
+
+
+def draw_time_labels(axis: TimeAxis, *, y: float) -> list[Markup]:
+    """Draw the SVG tick labels of a time axis at height ``y``, keeping the outer ones inside the chart."""
+    labels = axis.ticks()
+    return [
+        svg.text(label, x=axis.at(t), y=y, anchor=_text_anchor(axis.at(t)), class_="tick" + (" minor" if index % 2 else ""))
+        for index, (t, label) in enumerate(labels)
+    ]
+
+
+def _text_anchor(x: float) -> str:
+    """Return the SVG text anchor that keeps a label at ``x`` percent inside the chart."""
+    return "start" if x < 3 else "end" if x > 97 else "middle"
+
+
+def _draw_threshold(threshold: Band, scale: ValueAxis) -> list[Markup]:
+    """Draw the range of good values as an SVG strip. A single good value gets a strip that is thick enough to see."""
+    edge = scale.at(threshold.value)
+    if threshold.upper is not None:
+        top, bottom = scale.at(threshold.upper), edge
+    elif threshold.comparison in ("<", "<="):
+        top, bottom = edge, scale.bottom
+    elif threshold.comparison in (">", ">="):
+        top, bottom = scale.top, edge
+    elif threshold.comparison == "==":
+        top, bottom = edge - 4, edge + 4
+    else:
+        return [svg.horizontal_line(0, 100, y=edge, class_="edge")]
+    strip = svg.rect(0, 100, y=round(top, 2), height=round(max(bottom - top, 2), 2), class_="band")
+    if threshold.comparison == "==":
+        return [strip]
+    return [
+        strip,
+        *(svg.horizontal_line(0, 100, y=round(scale.at(value), 2), class_="edge") for value in _threshold_bounds(threshold)),
+    ]
+
+
+def _draw_state_shade(axis: TimeAxis, period: StatePeriod, *, top: float, bottom: float) -> Markup:
+    """Draw the shaded background for a period in which the indicator was bad or unknown."""
+    x = axis.at(period.start)
+    title = f"{period.state} from {format_offset(period.start, axis.zero)} to {format_offset(period.end, axis.zero)}"
+    return svg.rect(x, axis.at(period.end) - x, y=top, height=bottom - top, class_=f"shade {period.state}", title=title)
+
+
+def _draw_fault_shade(axis: TimeAxis, window: tuple[int, int], *, top: float, bottom: float) -> Markup:
+    """Draw the shaded background for a period in which a fault was active."""
+    x = axis.at(window[0])
+    return svg.rect(x, axis.at(window[1]) - x, y=top, height=bottom - top, class_="in-force", title="a fault is active")
+
+
+def _draw_ribbon(axis: TimeAxis, period: StatePeriod, *, y: float) -> Markup:
+    """Draw one period of the state ribbon: thin for good, thick for bad and hatched for unknown.
+
+    The shapes convey the state without relying on colour.
+    """
+    x = axis.at(period.start)
+    thickness = 2 if period.state == "good" else 8
+    return svg.rect(x, axis.at(period.end) - x, y=y + (8 - thickness) / 2, height=thickness, class_=f"ribbon {period.state}")
+
+
+def _draw_step_line(segments: Sequence[Sequence[tuple[int, float]]], *, axis: TimeAxis, scale: ValueAxis) -> Markup:
+    """Draw the values as a step line, in a nested SVG that stretches horizontally without changing the stroke width."""
+    path = " ".join(_steps_path(segment, axis=axis, scale=scale) for segment in segments)
+    height = f"{scale.bottom + 4:g}"
+    line = svg.element("path", d=path, class_="line", vector_effect="non-scaling-stroke")
+    return svg.element(
+        "svg",
+        line,
+        width="100%",
+        height=height,
+        viewBox=f"0 0 {_VIEWBOX_WIDTH} {height}",
+        preserveAspectRatio="none",
+        aria_hidden="true",
+    )
+
+
+def _steps_path(segment: Sequence[tuple[int, float]], *, axis: TimeAxis, scale: ValueAxis) -> str:
+    """Return the SVG path data for a step line through these (time, value) points."""
+    points = [(round(axis.at(t) * _VIEWBOX_WIDTH / 100), f"{scale.at(value):.1f}") for t, value in segment]
+    (x, y), rest = points[0], points[1:]
+    return f"M{x} {y}" + "".join(f"H{x}V{y}" for x, y in rest)
+
+
+def _draw_objective(axis: TimeAxis, mark: PlotMark, *, row: int, bottom: float) -> list[Markup]:
+    """Draw a measured objective: a line from the injection or revert, the recovery interval, the limit and a label."""
+    y = row * _ROW_HEIGHT + 22
+    start, acted, lo = (axis.at(t) for t in (*mark.acted, mark.lo))
+    hi = 100.0 if mark.hi is None else axis.at(mark.hi)
+    tone = f"mark {mark.verdict}"
+    parts = [
+        svg.vertical_line(start, top=y - 5, bottom=y + 5, class_=f"{tone} stem"),
+        svg.rect(
+            start,
+            acted - start,
+            y=y - 3,
+            height=6,
+            class_=f"{tone} act",
+            title="from the start of the action to its acknowledgement",
+        ),
+        svg.horizontal_line(start, lo, y=y, class_=f"{tone} stem"),
+        svg.rect(lo, hi - lo, y=y - 5, height=10, class_=f"{tone} block", title=f"{mark.name}: {mark.text}"),
+        svg.rect(lo, hi - lo, y=y + 5, height=bottom - y - 5, class_=f"{tone} curtain"),
+    ]
+    return [*parts, *_draw_limit(axis, mark, y=y, bottom=bottom), *_draw_objective_label(axis, mark, y=y, hi=hi)]
+
+
+def _deadline_range(mark: PlotMark) -> tuple[int, int]:
+    """Return the earliest and latest time at which an objective's limit expires."""
+    return mark.acted[0] + mark.limit_ns, mark.acted[1] + mark.limit_ns
+
+
+def _draw_limit(axis: TimeAxis, mark: PlotMark, *, y: float, bottom: float) -> list[Markup]:
+    """Draw an objective's deadline as a flag, or as two flags around a zone if the injection or revert took time."""
+    first, last = _deadline_range(mark)
+    if not axis.contains(first):
+        return []
+    x, end = axis.at(first), axis.at(last)
+    side = ("end", x, -5.0) if x > 80 else ("start", end, 5.0)
+    flags = [x] if end - x < _MIN_FLAG_GAP else [x, end]
+    return [
+        svg.rect(
+            x,
+            end - x,
+            y=y - 17,
+            height=bottom - y + 17,
+            class_="due-zone",
+            title="the limit, as a range because the action itself takes time",
+        ),
+        *(svg.vertical_line(place, top=y - 17, bottom=bottom, class_="due") for place in flags),
+        svg.text(f"limit {mark.limit}", x=side[1], y=y - 9, anchor=side[0], dx=side[2], class_="due-label"),
+    ]
+
+
+def _draw_objective_label(axis: TimeAxis, mark: PlotMark, *, y: float, hi: float) -> list[Markup]:
+    """Draw the text with an objective's measured time, where there is space for it.
+
+    The preferred places are before the injection or revert, then after the recovery interval or the limit, and then before the
+    interval.
+    """
+    start, (first, last) = axis.at(mark.acted[0]), _deadline_range(mark)
+    has_space = not axis.contains(first) or axis.at(first) - hi >= _LABEL_WIDTH
+    behind = hi if has_space else max(hi, axis.at(last))
+    far = f", limit {mark.limit} →" if first > axis.end else ""
+    label = Markup().join((Markup.escape(f"{mark.text}{far}"), svg.element("tspan", f"  {mark.name}", class_="wide-only")))
+    x, anchor, dx = (start, "end", -8) if start >= _LABEL_WIDTH else (behind, "start", 8)
+    if anchor == "start" and x > 100 - _LABEL_WIDTH / 2:
+        x, anchor, dx = axis.at(mark.lo), "end", -8
+    return [
+        svg.element("text", label, x=svg.percent(x), y=y + 4, dx=dx, text_anchor=anchor, class_=f"mark-label {mark.verdict}")
+    ]
+
+
+def _draw_no_data(y: float) -> list[Markup]:
+    """Draw the "no data in this period" label at height ``y``."""
+    return [svg.text("no data in this period", x=50, y=y, anchor="middle", class_="nothing")]

@@ -1,0 +1,93 @@
+"""Tracks overlapping injections: the evidence of their effects, and lever calls that another fault defers."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections import Counter
+from collections.abc import Collection, Iterator
+from typing import Final
+
+from meshkit_chaos.environments.protocol import Environment
+from meshkit_chaos.errors import EnvironmentProblem
+from meshkit_chaos.faults import Fault, Join, LeverCall, Lift, Start, States
+from meshkit_chaos.faults.effect_evidence import InjectionProof
+
+_LIFT_TIMEOUT_S: Final = 2.0
+"""The timeout for lifting a fault from a paused member, which may never answer. Waiting would prolong the pause."""
+_SHARE_OF_LIMIT: Final = 0.9
+"""The share of the caller's time limit after which a call that may be deferred is abandoned."""
+
+
+class ActiveInjections:
+    """Tracks each injection from its intent to the start of its revert, by plan node."""
+
+    def __init__(self, environment: Environment) -> None:
+        self._environment = environment
+        self.proofs: dict[str, InjectionProof] = {}
+        self.revision = 0
+        """Grows whenever levers finish acting. Read it before an observation, and pass it to ``observe``."""
+        self._changing: Counter[str] = Counter()
+        self._changed_at: dict[str, int] = {}
+        self._deferred: dict[LeverCall, None] = {}
+
+    @contextlib.contextmanager
+    def changing(self, members: Collection[str]) -> Iterator[None]:
+        """Mark members as being changed by levers, so that observations that overlap this block ignore them."""
+        self._changing.update(members)
+        try:
+            yield
+        finally:
+            self._changing -= Counter(members)
+            self.revision += 1
+            self._changed_at |= dict.fromkeys(members, self.revision)
+
+    def observe(self, states: States, *, revision: int, now: int) -> None:
+        """Add member states, observed starting at ``revision``, to the evidence of every active injection."""
+        changing = {*self._changing, *(member for member, at in self._changed_at.items() if at > revision)}
+        for proof in self.proofs.values():
+            others = [other for other in self.proofs.values() if other is not proof]
+            proof.observe(states, now=now, others=others, changing=changing)
+
+    def faults_on(self, member: str) -> list[Fault]:
+        """Return the active faults on a member, except momentary ones."""
+        return [proof.fault for proof in self.proofs.values() if member in proof.members and not proof.fault.momentary]
+
+    def take_revert_calls(self, fault: Fault, members: Collection[str], undo: tuple[LeverCall, ...]) -> tuple[LeverCall, ...]:
+        """Return the calls for a revert: its own, followed by those that were deferred on its members.
+
+        A member that another fault has stopped is started by that fault's revert, not earlier.
+        """
+        deferred = [call for call in self._deferred if call.member in members]
+        self._deferred = {call: None for call in self._deferred if call not in deferred}
+        calls = (*undo, *(call for call in deferred if call not in undo))
+        if fault.silences:
+            return calls
+        return tuple(call for call in calls if not (isinstance(call, Start) and self._is_stopped(call.member)))
+
+    async def pull(self, call: LeverCall, *, within_s: float) -> None:
+        """Run a lever call. If another fault on the member makes it fail, defer it to that fault's revert.
+
+        For example, a member may be unable to start on a full disk, and a paused member cannot undo anything.
+        """
+        if not self._may_be_blocked(call):
+            await self._environment.pull(call)
+            return
+        blind = isinstance(call, Lift) and self._is_stopped(call.member)
+        if blind:  # a stopped member cannot show that the lift worked
+            self._deferred[call] = None
+        try:
+            async with asyncio.timeout(min(within_s * _SHARE_OF_LIMIT, _LIFT_TIMEOUT_S if blind else within_s)):
+                await self._environment.pull(call)
+        except (EnvironmentProblem, TimeoutError):
+            if not self._may_be_blocked(call):  # the other fault was reverted meanwhile, so nothing would repeat the call
+                raise
+            self._deferred[call] = None
+
+    def _may_be_blocked(self, call: LeverCall) -> bool:
+        """Return whether another active fault on the member may make this start, join or lift call fail."""
+        return isinstance(call, Start | Join | Lift) and any(fault.excuses for fault in self.faults_on(call.member))
+
+    def _is_stopped(self, member: str) -> bool:
+        """Return whether an active fault has stopped or paused the member."""
+        return any(fault.silences for fault in self.faults_on(member))

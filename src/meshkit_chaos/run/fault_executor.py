@@ -1,0 +1,478 @@
+"""Injects, adjusts and reverts the faults of a run.
+
+Each operation records its intent, acts, and records its outcome in the journal. The state machine makes all decisions.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, replace
+from functools import partial
+from typing import Final, Protocol
+
+from meshkit_chaos.clock import Clock
+from meshkit_chaos.environments.protocol import Environment, PullsTogether
+from meshkit_chaos.errors import ChaosError, EnvironmentProblem
+from meshkit_chaos.faults import CATALOGUE, Aim, LeverCall, MemberState
+from meshkit_chaos.faults.effect_evidence import InjectionProof
+from meshkit_chaos.faults.target_check import require_calls_on_targets
+from meshkit_chaos.journal import events as ev
+from meshkit_chaos.plan import (
+    AdjustNode,
+    InjectNode,
+    Plan,
+    candidates_of,
+    choose_targets,
+    describe_target,
+    excluded_from_targets,
+    names_in_parameters,
+    requested_target_count,
+)
+from meshkit_chaos.run import state_machine_messages as do
+from meshkit_chaos.run.active_injections import ActiveInjections
+from meshkit_chaos.run.stall_detection import StallDetector
+from meshkit_chaos.run.start_detection import detect_start
+from meshkit_chaos.run.undo_and_verification import (
+    compare_with_fingerprint,
+    describe_not_running,
+    find_changed_members,
+    run_undo_calls,
+)
+from meshkit_chaos.scenario.kinds.registry import kind_of
+from meshkit_chaos.scenario.model import FaultStep, Target
+from meshkit_chaos.slo import Duration
+
+BASE_LEVER_TIMEOUT: Final = Duration(5 * 10**9)
+_ROLE_LOOKUP_TIMEOUT_NS: Final = 3 * 10**9
+_ROLE_CHECK_TIMEOUT: Final = Duration(500 * 10**6)
+_EFFECT_TIMEOUT_NS: Final = 10**9
+_EFFECT_POLL_INTERVAL_S: Final = 0.02
+_RETRY_INTERVAL_S: Final = 0.2
+_OBSERVE_TIMEOUT_S: Final = 1.0
+_FINAL_OBSERVE_TIMEOUT_S: Final = 3.0
+_LATE_EFFECT_POLL_INTERVAL_S: Final = 1.0
+
+
+class EventWriter(Protocol):
+    """A callback that appends an event to the journal and passes it to the state machine.
+
+    With ``sync``, the event is on disk when the call returns, or JournalUnwritable is raised.
+    """
+
+    def __call__(self, event: ev.AnyEvent, *, sync: bool = False) -> None: ...
+
+
+class FaultExecutor:
+    """Injects, adjusts and reverts the faults of one plan in one environment.
+
+    ``emit`` records an event in the journal. ``notify`` sends an input to the state machine without recording it.
+    """
+
+    def __init__(
+        self, plan: Plan, environment: Environment, clock: Clock, *, emit: EventWriter, notify: Callable[[do.Input], None]
+    ) -> None:
+        self._plan = plan
+        self._environment = environment
+        self._clock = clock
+        self._emit = emit
+        self._notify = notify
+        self._injections: dict[str, _Injection] = {}
+        self._unconfirmed: set[str] = set()
+        self._first_targets: dict[str, tuple[str, ...]] = {}
+        self._in_effect: set[str] = set()
+        self.stalls = StallDetector(clock)
+        self._active = ActiveInjections(environment)
+
+    @property
+    def targeted_members(self) -> frozenset[str]:
+        """The members that any injection of this run has targeted."""
+        return frozenset(member for one in self._injections.values() for member in one.intent.members)
+
+    async def inject(self, command: do.Inject) -> None:
+        """Resolve a fault's target, record the intent, inject the fault and check that it took effect.
+
+        Never raises: every outcome is recorded as an event.
+        """
+        node = next(node for node in self._plan.nodes if node.id == command.node)
+        assert isinstance(node, InjectNode)
+        limit = self._lever_timeout(1)
+        try:
+            before = await self._observe()
+            members, roles = await self._resolve_target(node, command, down=self._find_already_down(before, command))
+            injection = self._record_intent(node, members, before, roles)
+            limit = self._lever_timeout(len(injection.intent.calls))
+            calls = injection.intent.calls
+            with self._active.changing(members):
+                async with detect_start(self._environment, self._clock, calls, replacing=before) as running:
+                    await self._pull_levers(calls, limit, lasting=_hold_duration(node.step, node.deadline))
+        except (ChaosError, TimeoutError) as error:
+            self._emit(ev.FaultFailed(node=node.id, reason=_describe_error(error, limit)))
+            return
+        self._emit(ev.FaultInjected(node=node.id, running=running.since, starting=running.not_before))
+        await self._await_effect(node.id, node.id)
+
+    async def _await_effect(self, node: str, injection_id: str) -> None:
+        """Wait for an injection to take effect, and report the result for ``node`` to the state machine.
+
+        From then on, the effect must last until the revert.
+        """
+        proof = self._injections[injection_id].proof
+        within = self._plan.environment.lever_timeout.ns if self._is_remote else _EFFECT_TIMEOUT_NS
+        until = self._clock.monotonic_ns() + within
+        while True:
+            try:
+                await self._observe()
+            except EnvironmentProblem as error:
+                missing = dict.fromkeys(proof.members, f"it could not be observed: {error.message}")
+            else:  # an effect that another fault hides is confirmed later, or reported missing at the revert
+                missing = {name: one.no_effect for name, one in proof.members.items() if one.confirmed or not one.hidden}
+            if not any(missing.values()) or self._clock.monotonic_ns() >= until:
+                break
+            await asyncio.sleep(_EFFECT_POLL_INTERVAL_S)
+        self._record_effect(injection_id, missing, proof.fault.effect_doc)
+        if failed := _format_member_problems(missing):
+            self._notify(do.InjectionResult(node, f"the fault {proof.fault.kind} did not take effect ({failed})"))
+            return
+        self._unconfirmed.discard(injection_id)
+        self._in_effect.add(injection_id)
+        self._notify(do.InjectionResult(node, ""))
+
+    async def adjust(self, node_id: str) -> None:
+        """Apply one ramp step to an active fault, and check that the fault still takes effect. Never raises."""
+        node = next(node for node in self._plan.nodes if node.id == node_id)
+        assert isinstance(node, AdjustNode)
+        proof = self._injections[node.injection].proof
+        if any(self._active.proofs[one].toll for one in self._in_effect):
+            await self._try_observe()  # the change resets the counters that prove the fault's impact
+        self._in_effect.discard(node.injection)
+        aim = replace(proof.aim, parameters=node.step.parameters)
+        calls = proof.fault.inject(aim)
+        limit = self._lever_timeout(len(calls))
+        try:
+            self._emit(ev.AdjustIntended(node=node.id, injection=node.injection, calls=calls), sync=True)
+            with self._active.changing(aim.targets):
+                proof.adjust(aim)
+                await self._pull_levers(calls, limit, lasting=_hold_duration(node.step, aim.lasting))
+        except (ChaosError, TimeoutError) as error:
+            self._emit(ev.FaultFailed(node=node.id, reason=_describe_error(error, limit)))
+            return
+        self._emit(ev.AdjustDone(node=node.id))
+        await self._await_effect(node.id, node.injection)
+
+    async def _pull_levers(self, calls: tuple[LeverCall, ...], limit: Duration, *, lasting: Duration) -> None:
+        """Run the lever calls within ``limit``, as one batch if the environment supports that.
+
+        ``lasting`` is how long the fault will be held.
+        """
+        until = self._clock.monotonic_ns() + limit.ns
+        async with asyncio.timeout(limit.seconds):
+            if isinstance(self._environment, PullsTogether):
+                await self._environment.pull_together(calls, lasting=lasting)
+                return
+            for call in calls:
+                await self._pull_lever(call, until=until)
+
+    async def _pull_lever(self, call: LeverCall, *, until: int) -> None:
+        """Run one lever call that must finish by the monotonic time ``until``."""
+        await self._active.pull(call, within_s=(until - self._clock.monotonic_ns()) / 1e9)
+
+    def _find_already_down(self, states: dict[str, MemberState], command: do.Inject) -> frozenset[str]:
+        """Return the members that are down or paused although no fault of this run is active on them."""
+        serving = {name for name, state in states.items() if state.up and not state.paused}
+        return frozenset(self._plan.capabilities.members) - serving - command.under
+
+    async def _resolve_target(
+        self, node: InjectNode, command: do.Inject, *, down: frozenset[str]
+    ) -> tuple[tuple[str, ...], dict[str, frozenset[str]]]:
+        """Choose the members to inject into, and return them with the current holders of the relevant roles.
+
+        A role without a holder is queried again for a while, because it may be moving to another member.
+        """
+        target = node.step.target
+        if target.same and node.step.id in self._first_targets:
+            target = Target(names=self._first_targets[node.step.id])
+        named = set(names_in_parameters(CATALOGUE[node.step.fault], node.step.parameters)) & set(self._plan.environment.roles)
+        role_names = [role for role in (target.role, target.not_role, *sorted(named)) if role]
+        excluded = excluded_from_targets(node.step)
+        until = self._clock.monotonic_ns() + _ROLE_LOOKUP_TIMEOUT_NS
+        while True:
+            roles = {role: await self._environment.holders(role) for role in role_names}
+            all_members = self._plan.capabilities.members
+            others = {name for one in excluded for name in roles.get(one, (one,))}
+            candidates = tuple(
+                member
+                for member in candidates_of(target, members=all_members, roles=roles)
+                if member not in command.held and member not in others
+            )
+            if candidates and all(roles.values()):
+                break
+            if self._clock.monotonic_ns() >= until:
+                held = f" (already under a fault: {', '.join(sorted(command.held))})" if command.held else ""
+                answers = (
+                    ""
+                    if all(roles.values())
+                    else await self._describe_role_checks([role for role in role_names if not roles[role]])
+                )
+                raise EnvironmentProblem(f"no member matches the target {describe_target(node)}{held}{answers}")
+            await asyncio.sleep(_RETRY_INTERVAL_S)
+        count = requested_target_count(target, len(candidates))
+        members = choose_targets(candidates, count=count, seed=self._plan.seed, node=node.id)
+        if target.dependency is None:
+            more = len(set(members) - command.under - down)
+            self._check_target_size(node, count, len(candidates), newly_affected=more, free=command.free, down=down)
+        self._first_targets.setdefault(node.step.id, members)
+        self._emit(ev.TargetResolved(node=node.id, candidates=candidates, members=members, reason=describe_target(node)))
+        return members, roles
+
+    async def _describe_role_checks(self, missing: list[str]) -> str:
+        """Describe how the first member responds to the checks of roles that have no holder.
+
+        Without this, a check that expects the wrong value looks the same as a missing leader.
+        """
+        member, details = self._plan.capabilities.members[0], []
+        for role in missing:
+            if (check := self._plan.environment.roles.get(role)) is not None:
+                details.append(
+                    f"{role} on {member}: {(await self._environment.check(member, check, _ROLE_CHECK_TIMEOUT)).detail}"
+                )
+        return f" ({'; '.join(details)})" if details else ""
+
+    def _check_target_size(
+        self, node: InjectNode, count: int, available: int, *, newly_affected: int, free: int, down: frozenset[str]
+    ) -> None:
+        """Raise EnvironmentProblem if the resolved target has too few members or exceeds the blast radius.
+
+        ``newly_affected`` is the number of chosen members that were in service until now.
+        """
+        if count < 1 or count > available:
+            raise EnvironmentProblem(f"the target needs {count} members, but only {available} match {describe_target(node)}")
+        if newly_affected > free - len(down):
+            already = f"; already down: {', '.join(sorted(down))}" if down else ""
+            raise EnvironmentProblem(
+                f"{newly_affected} more members would exceed the blast radius of {self._plan.blast_radius} "
+                f"({max(0, free - len(down))} left{already})"
+            )
+
+    def _record_intent(
+        self, node: InjectNode, members: tuple[str, ...], before: dict[str, MemberState], roles: Mapping[str, frozenset[str]]
+    ) -> _Injection:
+        """Build the lever calls that inject and undo a fault, and write them to the journal before acting."""
+        fault = CATALOGUE[node.step.fault].given(node.step.parameters)
+        aim = Aim(
+            node=node.id,
+            targets=members,
+            members=self._plan.capabilities.members,
+            clients=self._plan.environment.long_running_clients,
+            dependencies=self._plan.environment.dependency_names,
+            parameters=fault.completed(node.step.parameters),
+            roles=roles,
+            seed=self._plan.seed,
+            lasting=node.deadline,
+        )
+        try:
+            calls, undo_calls = fault.inject(aim), fault.revert(aim)
+        except ValueError as error:
+            raise EnvironmentProblem(f"{fault.kind} cannot target {', '.join(members)}: {error}") from None
+        require_calls_on_targets(fault, aim, calls)
+        intent = ev.FaultIntended(
+            node=node.id,
+            fault=fault.kind,
+            members=members,
+            calls=calls,
+            undo=undo_calls,
+            deadline=self._clock.monotonic_ns() + node.deadline.ns,
+        )
+        proof = self._active.proofs[node.id] = InjectionProof(
+            fault, aim, before, tolls=kind_of(self._plan.environment).counts_packets
+        )
+        injection = self._injections[node.id] = _Injection(proof=proof, intent=intent, before=before)
+        self._unconfirmed.add(node.id)
+        self._emit(intent, sync=True)
+        return injection
+
+    async def _observe(self) -> dict[str, MemberState]:
+        """Observe the members, and add the result to the evidence of every injection. Raises EnvironmentProblem."""
+        revision = self.revision
+        states = await self._environment.observe()
+        self.add_observation(revision, states)
+        return states
+
+    @property
+    def revision(self) -> int:
+        """A counter of completed lever operations. Read it before an observation, and pass it to ``add_observation``."""
+        return self._active.revision
+
+    def add_observation(self, revision: int, states: Mapping[str, MemberState]) -> None:
+        """Add member states to the evidence of active faults, and abort the run if an effect ended early."""
+        proofs = {node: self._active.proofs[node] for node in sorted(self._in_effect)}
+        pending = {(node, name) for node, proof in proofs.items() for name, one in proof.members.items() if not one.confirmed}
+        self._active.observe(states, revision=revision, now=self._clock.monotonic_ns())
+        for node, proof in proofs.items():
+            updates = {
+                name: one.no_effect
+                for name, one in proof.members.items()
+                if one.lost or (one.confirmed and (node, name) in pending)
+            }
+            self._record_effect(node, updates, proof.fault.effect_doc)
+            if lost := _format_member_problems(updates):
+                self._in_effect.discard(node)
+                self._notify(do.InjectionResult(node, f"the fault {proof.fault.kind} ended early ({lost})"))
+
+    def _record_effect(self, node: str, missing: Mapping[str, str], effect: str) -> None:
+        """Record for each member whether the fault took effect.
+
+        ``missing`` maps each member to the reason why no effect was seen, or to an empty string. ``effect`` describes a
+        success.
+        """
+        for member, problem in missing.items():
+            self._emit(ev.EffectObserved(node=node, member=member, bit=not problem, detail=problem or effect))
+
+    async def _record_final_evidence(self, node: str) -> None:
+        """Observe the members once more before a revert, and record the fault's impact and any missing effect."""
+        proof, problem = self._injections[node].proof, ""
+        unproved = any(one.missing for one in proof.members.values())
+        late_by = kind_of(self._plan.environment).max_effect_delay(self._plan.environment)
+        within_s = _FINAL_OBSERVE_TIMEOUT_S + late_by.seconds if unproved else _OBSERVE_TIMEOUT_S
+        try:
+            async with asyncio.timeout(within_s):
+                await self._observe()
+        except TimeoutError:
+            problem = f"it could not be observed within {within_s:g} s"
+        except EnvironmentProblem as error:
+            problem = f"it could not be observed: {error.message}"
+        if node in self._in_effect:
+            missing = {name: one.missing and (problem or one.missing) for name, one in proof.members.items()}
+            self._record_effect(node, {name: why for name, why in missing.items() if why or proof.toll}, proof.fault.toll_doc)
+
+    async def undo_late_effects(self, before: dict[str, MemberState] | None) -> None:
+        """Watch the targets of unconfirmed injections, and revert again if they change.
+
+        An abandoned lever call may still act late, so the watch lasts for as long as the environment allows for that.
+        """
+        until = self._clock.monotonic_ns() + kind_of(self._plan.environment).max_effect_delay(self._plan.environment).ns
+        while before is not None and self._unconfirmed and self._clock.monotonic_ns() < until:
+            await asyncio.sleep(_LATE_EFFECT_POLL_INTERVAL_S)
+            after, _ = await compare_with_fingerprint(self._environment, before)
+            for node in sorted(self._unconfirmed):
+                members = self._injections[node].intent.members
+                if after is not None and find_changed_members(before, after, among=members):
+                    await self.revert(do.Revert(node, at_once=True))
+
+    async def revert(self, command: do.Revert) -> None:
+        """Revert an injection, and retry until the rollback's time limit expires. Never raises."""
+        node = command.injection
+        if not command.at_once:
+            await self._record_final_evidence(node)
+        self._in_effect.discard(node)
+        identities = {} if command.at_once else await self._let_go(node)
+        injection = self._injections[node]
+        members = injection.intent.members
+        self._active.proofs.pop(node, None)
+        calls = self._active.take_revert_calls(injection.proof.fault, members, injection.intent.undo)
+        problem, tries, time_left = "", 0, self._plan.scenario.rollback.within.ns
+        with self._active.changing(members):
+            while time_left:  # time in which the runner was stalled does not count against the limit
+                until, stalled = self._clock.monotonic_ns() + time_left, self.stalls.total
+                self._emit(ev.RevertIntended(node=node, members=members, calls=calls, deadline=until), sync=True)
+                while True:
+                    tries += 1
+                    async with detect_start(self._environment, self._clock, () if command.at_once else calls) as running:
+                        problem = await self._try_undo(injection, calls, until=until, last_error=problem)
+                    if not problem or self._clock.monotonic_ns() + _RETRY_INTERVAL_S * 10**9 >= until:
+                        break
+                    await asyncio.sleep(_RETRY_INTERVAL_S)
+                time_left = self.stalls.total - stalled if problem else 0
+        if problem:
+            self._emit(ev.RevertFailed(node=node, reason=problem), sync=True)
+            return
+        await self._record_replaced_members(identities)
+        starting = running.not_before if tries == 1 else None  # an earlier try may have started the members
+        self._emit(ev.RevertDone(node=node, running=running.since, starting=starting), sync=True)
+
+    async def _try_undo(self, injection: _Injection, calls: tuple[LeverCall, ...], *, until: int, last_error: str) -> str:
+        """Run the undo calls of an injection once. Return the error, or an empty string on success."""
+        pull = partial(self._pull_lever, until=until)
+        problem = await run_undo_calls(
+            self._environment, calls, until - self._clock.monotonic_ns(), last_error=last_error, pull=pull
+        )
+        if not problem and self._is_remote:  # a restarted local process that is gone has died, which the run must report
+            return await self._describe_still_down(injection)
+        return problem
+
+    async def _let_go(self, node: str) -> dict[str, str]:
+        """Return the process identity of each member that a momentary fault has finished with.
+
+        The revert should find that process running. If it has died, the revert would hide that by starting it again.
+        """
+        injection = self._injections[node]
+        if not injection.proof.fault.momentary or not injection.intent.undo or node in self._unconfirmed or self._is_remote:
+            return {}
+        alone = [name for name in injection.intent.members if not self._active.faults_on(name)]
+        states = await self._try_observe()
+        return {name: states[name].identity for name in alone if name in states}
+
+    async def _record_replaced_members(self, identities: Mapping[str, str]) -> None:
+        """Record a death for each member whose process identity differs from the one in ``identities``."""
+        states = await self._try_observe() if identities else {}
+        for name, identity in identities.items():
+            if name in states and states[name].identity != identity:
+                self._emit(ev.MemberDied(member=name, detail="its process exited after the fault, and the revert restarted it"))
+
+    async def _try_observe(self) -> Mapping[str, MemberState]:
+        """Observe the members with a short timeout. Return an empty mapping if that fails."""
+        with contextlib.suppress(TimeoutError, EnvironmentProblem):
+            async with asyncio.timeout(_OBSERVE_TIMEOUT_S):
+                return await self._observe()
+        return {}
+
+    async def _describe_still_down(self, injection: _Injection) -> str:
+        """Describe the targets that are still down or paused although their revert reported success.
+
+        Return an empty string if there are none, or if they cannot be observed, which the later verification reports.
+        """
+        try:
+            states = await self._environment.observe()
+        except EnvironmentProblem:
+            return ""
+        free = [name for name in injection.intent.members if not any(one.excuses for one in self._active.faults_on(name))]
+        was_running = [name for name in free if not describe_not_running({name: injection.before[name]})]
+        problems = describe_not_running({name: states[name] for name in was_running if name in states})
+        return f"{'; '.join(problems)}, although every action reported success" if problems else ""
+
+    def _lever_timeout(self, call_count: int) -> Duration:
+        """Return the overall timeout for a number of lever calls.
+
+        It is longer than the timeouts of the individual commands, whose errors show which command hung.
+        """
+        by_commands = self._plan.environment.lever_timeout * 3 * call_count if self._is_remote else Duration(0)
+        return BASE_LEVER_TIMEOUT + by_commands + self._plan.environment.max_action_duration
+
+    @property
+    def _is_remote(self) -> bool:
+        return kind_of(self._plan.environment).remote
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class _Injection:
+    """One injection: its recorded intent, the evidence of its effect, and the member states before it."""
+
+    proof: InjectionProof
+    intent: ev.FaultIntended
+    before: dict[str, MemberState]
+
+
+def _format_member_problems(problems: Mapping[str, str]) -> str:
+    """Join the non-empty problems as ``member: problem; member: problem``."""
+    return "; ".join(f"{member}: {problem}" for member, problem in problems.items() if problem)
+
+
+def _hold_duration(step: FaultStep, deadline: Duration) -> Duration:
+    """Return how long a fault is held: the longer of its hold and ramp, or ``deadline`` if it has no hold."""
+    return deadline if step.hold is None else max(step.hold, step.ramp.over if step.ramp else step.hold)
+
+
+def _describe_error(error: ChaosError | TimeoutError, limit: Duration) -> str:
+    """Return the failure reason for a lever error, or for a timeout after ``limit``."""
+    return f"the actions did not finish within {limit}" if isinstance(error, TimeoutError) else error.with_hint

@@ -1,0 +1,101 @@
+"""Computes how long a run must observe the system so that every objective can be evaluated.
+
+Injection and revert times are given by plan node. All times are monotonic ns.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from typing import Final
+
+from meshkit_chaos.indicators import IndicatorTracker, probes_by_name
+from meshkit_chaos.plan import Plan, injections_evaluated_by, step_of
+
+_MIN_SETTLE_PHASE_NS: Final = 2 * 10**9
+
+
+def converge_observation_end(plan: Plan, injected: Mapping[str, int]) -> int:
+    """Return the time by which every ``converge`` objective has been observed for long enough, with a margin."""
+    return _converge_end(plan, injected) + _sampling_margin(plan)
+
+
+def _converge_end(plan: Plan, injected: Mapping[str, int]) -> int:
+    """Return the time by which every ``converge`` objective has been observed for long enough, without a margin."""
+    objectives = plan.scenario.objectives
+    in_order = sorted(injected, key=injected.__getitem__)
+    instants = [
+        injected[node] + objective.observed_for.ns
+        for objective in objectives
+        if objective.type.starts_at == "injection"
+        for node in injections_evaluated_by(objective, objectives, in_order)[-1:]
+    ]
+    return max(instants, default=0)
+
+
+def settle_phase_end(plan: Plan, injected: Mapping[str, int], reverted: Mapping[str, int], *, now: int) -> int:
+    """Return the time at which a settle phase that begins ``now`` may end.
+
+    The phase has a minimum length if an objective applies to the phase itself.
+    """
+    own = _MIN_SETTLE_PHASE_NS if any(objective.during == "settle" for objective in plan.scenario.objectives) else 0
+    return max(max(now, _converge_end(plan, injected), _recover_end(plan, reverted)) + _sampling_margin(plan), now + own)
+
+
+def earliest_settle_end(plan: Plan, injected: Mapping[str, int], reverted: Mapping[str, int], *, now: int) -> int | None:
+    """Return the time from which one good round of every indicator ends the settle phase early.
+
+    The margin only waits for such a round. Return None if more rounds could matter: for a ``stay`` objective, or with an
+    external metrics server.
+    """
+    if plan.sample_lag.ns or any(objective.type.measures != "time" for objective in plan.scenario.objectives):
+        return None
+    required = max(_converge_end(plan, injected), _recover_end(plan, reverted))
+    return max(required, now + _sampling_margin(plan)) if required > now else None
+
+
+def stay_outage_waits(plan: Plan) -> dict[str, int]:
+    """Return, by indicator, how long to observe an ongoing outage to know whether ``stay`` tolerates it, in ns."""
+    longest: dict[str, int] = {}
+    for objective in plan.scenario.objectives:
+        if objective.type.measures == "share" and (objective.tolerate is None or objective.tolerate.ns):
+            watched = (objective.tolerate.ns if objective.tolerate else 0) + _sampling_margin(plan)
+            longest[objective.indicator] = max(watched, longest.get(objective.indicator, 0))
+    return longest
+
+
+def revert_outage_waits(plan: Plan, last_good: Mapping[str, int], revert_times: Iterable[int]) -> dict[str, int]:
+    """Return, by indicator, how long to observe an outage that a revert may have caused, in ns.
+
+    Such an outage counts only if it never ends.
+    """
+    since = min(revert_times, default=None)
+    timed = (one.indicator for one in plan.scenario.objectives if one.type.starts_at == "injection" or one.after is not None)
+    recent = (name for name in timed if since is not None and last_good.get(name, 0) >= since - _sampling_margin(plan))
+    return dict.fromkeys(recent, plan.scenario.rollback.within.ns)
+
+
+def _recover_end(plan: Plan, reverted: Mapping[str, int]) -> int:
+    """Return the time by which every ``recover`` objective has been observed for long enough, without a margin."""
+    last = max(reverted.values(), default=0)
+    instants = [
+        max(_times_of_step(reverted, objective.after), default=last) + objective.observed_for.ns
+        for objective in plan.scenario.objectives
+        if objective.type.starts_at == "revert"
+    ]
+    return max(instants, default=0)
+
+
+def _times_of_step(times: Mapping[str, int], step_id: str | None) -> list[int]:
+    """Return the times, out of those given by plan node, that belong to the injections of one step."""
+    return [instant for node, instant in times.items() if step_of(node) == step_id]
+
+
+def _sampling_margin(plan: Plan) -> int:
+    """Return the extra observation time in ns: three rounds of the slowest source, plus the longest probe timeout.
+
+    The last round must be requested and answered before the run ends.
+    """
+    probes = probes_by_name(plan.scenario.indicators)
+    read = {source for indicator in plan.scenario.indicators for source in IndicatorTracker(indicator, probes).sources}
+    rounds = [(probes[source].every if source in probes else plan.round_every).ns for source in read]
+    return 3 * max(rounds, default=plan.round_every.ns) + max((probe.timeout.ns for probe in probes.values()), default=0)

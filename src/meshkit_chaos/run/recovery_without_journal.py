@@ -1,0 +1,118 @@
+"""Recovery of a persistent environment when no journal shows what was done to it.
+
+The original state of the members is unknown, so they are only required to be running and ready.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from pathlib import Path
+from typing import Final
+
+from meshkit_chaos.clock import SystemClock
+from meshkit_chaos.environments.kinds.driver import StandingEnvironment
+from meshkit_chaos.environments.loader import open_environment
+from meshkit_chaos.errors import CannotRun
+from meshkit_chaos.faults import LeverCall, MemberState, Resume, Start, lever_name
+from meshkit_chaos.run.member_restoration import ready_timeout_ns, undo_timeout_ns
+from meshkit_chaos.run.recovery import RecoveryOptions, RecoveryResult, lease_for_recovery, mark_recovered
+from meshkit_chaos.run.undo_and_verification import describe_not_running, describe_not_serving, run_undo_calls
+from meshkit_chaos.scenario.kinds.registry import is_deployed
+
+_MANUAL_REPAIR_HINT: Final = "repair the members by hand, then run recover again"
+_POLL_INTERVAL_S: Final = 0.2
+
+
+async def accept_current_state(folder: Path) -> RecoveryResult:
+    """Mark an environment as recovered in its current state, if every member is up, not paused, and ready."""
+    with lease_for_recovery(folder, RecoveryOptions(writer="recover", reason="")):
+        environment = _open_existing(folder)
+        try:
+            problems = await describe_not_serving(environment, environment.state.description)
+        finally:
+            await environment.close()
+        if not problems:
+            mark_recovered(folder)
+        return RecoveryResult(acted=not problems, left=problems)
+
+
+async def recover_without_journal(folder: Path, run_folder: Path, *, broken: bool) -> RecoveryResult:
+    """Check that all members of an environment are running, and mark it as recovered if they are.
+
+    ``broken`` means that a run is known to have left it dirty; the stopped members of an attached system are then started.
+    Raises EnvironmentBusy while the lease is held, because a run that is just starting has no journal either.
+    """
+    with lease_for_recovery(folder, RecoveryOptions(writer="recover", reason="")):
+        environment = _open_existing(folder)
+        try:
+            if not is_deployed(environment.state.description):
+                result = await _recover_attached(environment, broken=broken)
+            else:
+                result = _check_deployed(await environment.observe(), folder, run_folder)
+        finally:
+            await environment.close()
+        if not result.left:
+            mark_recovered(folder)
+        return result
+
+
+def _open_existing(folder: Path) -> StandingEnvironment:
+    """Open the environment in a directory. Raises CannotRun if there is none."""
+    environment = open_environment(folder)
+    if environment is None:
+        raise CannotRun(
+            f"there is no environment in {folder}", hint="`meshkit-chaos env status` lists the running environments"
+        )
+    return environment
+
+
+def _check_deployed(states: dict[str, MemberState], folder: Path, run_folder: Path) -> RecoveryResult:
+    """Report the members of a deployed environment that are not running, with advice on its missing journal."""
+    problems = describe_not_running(states)
+    if not problems:
+        return RecoveryResult(acted=False)
+    moved = "if the results were moved, run `meshkit-chaos recover` on their new directory"
+    redeploy = f"if they were deleted, redeploy the environment (`meshkit-chaos env down {folder.name}`, then `env up`)"
+    return RecoveryResult(
+        acted=False, left=(*problems, f"the journal of its last run is not in {run_folder}: {moved}; {redeploy}")
+    )
+
+
+async def _recover_attached(environment: StandingEnvironment, *, broken: bool) -> RecoveryResult:
+    """Check the members of an attached system, and start or resume them if a run is known to have ``broken`` it.
+
+    Other problems are only reported, because they may be deliberate.
+    """
+    if still_active := await environment.quiesce():
+        return RecoveryResult(acted=False, left=still_active)
+    problems = await _find_problems(environment)
+    if not problems:
+        return RecoveryResult(acted=False)
+    if not broken:
+        return RecoveryResult(
+            acted=False, left=(*problems, f"no known run caused this: find out what did, or {_MANUAL_REPAIR_HINT}")
+        )
+    levers = environment.capabilities().levers
+    states = await environment.observe()
+    calls = tuple(call for name, state in states.items() if (call := _repair_call(name, state)) and lever_name(call) in levers)
+    problem = await run_undo_calls(environment, calls, undo_timeout_ns(environment.state.description))
+    problems = await _find_problems(environment)
+    return RecoveryResult(
+        acted=True, left=(*problems, *((problem,) if problem else ()), _MANUAL_REPAIR_HINT) if problems else ()
+    )
+
+
+def _repair_call(member: str, state: MemberState) -> LeverCall | None:
+    """Return the lever call that resumes a paused member or starts a stopped one, or None if it is running."""
+    return Resume(member) if state.paused else None if state.up else Start(member)
+
+
+async def _find_problems(environment: StandingEnvironment) -> tuple[str, ...]:
+    """Describe the members that are down, paused or not ready, after giving running members time to become ready."""
+    clock = SystemClock()
+    until = clock.monotonic_ns() + ready_timeout_ns(environment.state.description)
+    while True:
+        problems = await describe_not_serving(environment, environment.state.description)
+        if not problems or describe_not_running(await environment.observe()) or clock.monotonic_ns() >= until:
+            return problems
+        await asyncio.sleep(_POLL_INTERVAL_S)

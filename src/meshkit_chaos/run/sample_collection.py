@@ -1,0 +1,159 @@
+"""Background sampling during a run: it runs the sampler, feeds the live indicators, and writes sample blocks.
+
+A block that cannot be written is reported to the owner of the journal. Any other error ends the run.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Coroutine
+from dataclasses import dataclass
+from typing import Any, Final, Protocol
+
+from meshkit_chaos.errors import JournalUnwritable
+from meshkit_chaos.journal import events as ev
+from meshkit_chaos.journal.sample_blocks import Block, encode_block
+from meshkit_chaos.journal.sample_recorder import Recorder
+from meshkit_chaos.journal.samples import Round
+from meshkit_chaos.run.live_indicators import LiveIndicators
+
+FLUSH_EVERY_S: Final = 1.0
+FLUSH_IN_VIRTUAL_TIME_S: Final = 60.0
+"""The flush interval in virtual time.
+
+A virtual second passes faster than a file is synced, and no reader follows such a run.
+"""
+_LAST_ROUNDS_TIMEOUT_S: Final = 2.0
+
+
+class RunSampler(Protocol):
+    """The interface that a run needs from a sampler: it samples until stopped, and reports rounds and source problems."""
+
+    @property
+    def recorder(self) -> Recorder:
+        """The store of everything sampled so far."""
+        ...
+
+    def subscribe_to_rounds(self, listener: Callable[[Round], None]) -> None:
+        """Call ``listener`` with every further round."""
+        ...
+
+    def add_event_listener(self, listener: Callable[[ev.AnyEvent], object]) -> None:
+        """Call ``listener`` with the journal events in which sources describe themselves or their problems."""
+        ...
+
+    def current_problem(self, source: str) -> str:
+        """Return why a source currently delivers no rounds, or an empty string."""
+        ...
+
+    def set_accelerated(self, source: str, *, enabled: bool) -> None:
+        """Switch faster sampling of a source on or off."""
+        ...
+
+    async def run(self) -> None:
+        """Take samples until ``stop`` is called."""
+        ...
+
+    def stop(self) -> None:
+        """Stop taking samples."""
+        ...
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class SampleSink:
+    """The callbacks that receive the output and the errors of sample collection.
+
+    ``record`` appends an event. ``write_block`` stores a block and returns its name, or raises JournalUnwritable, which is
+    passed to ``on_unwritable``. ``on_error`` receives any exception from a background task.
+    """
+
+    record: Callable[[ev.AnyEvent], object]
+    keep: Callable[[bytes], str]
+    on_unwritable: Callable[[JournalUnwritable], None]
+    on_error: Callable[[BaseException], None]
+
+
+class SampleCollector:
+    """Runs the sampler of one run in the background from ``start`` to ``stop``, and flushes samples to the journal."""
+
+    def __init__(
+        self,
+        make_sampler: Callable[[], RunSampler],
+        make_live: Callable[[RunSampler], LiveIndicators],
+        sink: SampleSink,
+        *,
+        flush_every_s: float,
+    ) -> None:
+        self._make_sampler = make_sampler
+        self._make_live = make_live
+        self._sink = sink
+        self._flush_every_s = flush_every_s
+        self._sampler: RunSampler | None = None
+        self._live: LiveIndicators | None = None
+        self._background: list[asyncio.Task[None]] = []
+        self._writing: asyncio.Task[None] | None = None
+
+    @property
+    def live_indicators(self) -> LiveIndicators:
+        """The live view of the indicators. It is available only after ``start``."""
+        assert self._live is not None
+        return self._live
+
+    @property
+    def started(self) -> bool:
+        """Whether sampling has been started."""
+        return self._live is not None
+
+    def start(self, *extra_tasks: Callable[[], Coroutine[Any, Any, None]]) -> None:
+        """Start sampling, periodic flushing and the extra background tasks. All of them run until ``stop``."""
+        self._sampler = sampler = self._make_sampler()
+        self._live = self._make_live(sampler)
+        sampler.add_event_listener(self._sink.record)
+        sampler.subscribe_to_rounds(self._live.on_round)
+        for work in (sampler.run, self._flush_periodically, *extra_tasks):  # the sampler is first, because `stop` waits for it
+            task = asyncio.create_task(work())
+            task.add_done_callback(self._on_task_done)
+            self._background.append(task)
+
+    def _on_task_done(self, task: asyncio.Task[None]) -> None:
+        """Report the exception of a finished background task, if it raised one."""
+        if not task.cancelled() and (error := task.exception()) is not None:
+            self._sink.on_error(error)
+
+    async def _flush_periodically(self) -> None:
+        while True:
+            await asyncio.sleep(self._flush_every_s)
+            await self._flush()
+
+    async def _flush(self) -> None:
+        """Write what was sampled since the last flush. Blocks are written in order, and a cancellation loses none."""
+        if self._sampler is not None and (block := self._sampler.recorder.take_block()) is not None:
+            self._writing = asyncio.create_task(self._write_block(block, after=self._writing))
+        if self._writing is not None and not self._writing.done():
+            await asyncio.shield(self._writing)
+
+    async def _write_block(self, block: Block, *, after: asyncio.Task[None] | None) -> None:
+        """Write a sample block once the task ``after`` has finished, and record it in the journal."""
+        if after is not None and not after.done():
+            await asyncio.wait([after])
+        data = encode_block(block)
+        try:
+            name = await asyncio.to_thread(self._sink.keep, data)  # a slow disk must not make the probes late
+        except JournalUnwritable as error:
+            self._sink.on_unwritable(error)
+            return
+        samples = sum(len(series.times) for series in block.series)
+        self._sink.record(ev.SamplesFlushed(block=name, bytes=len(data), rounds=len(block.rounds), samples=samples))
+
+    async def stop(self) -> None:
+        """Stop sampling and flush. Open rounds get a short time to finish, because a slow answer is evidence too."""
+        background, self._background = self._background, []
+        if self._sampler is not None:
+            self._sampler.stop()
+        if background:  # empty on a second call
+            await asyncio.wait(background[:1], timeout=_LAST_ROUNDS_TIMEOUT_S)
+        for task in background:
+            task.cancel()
+        await asyncio.gather(*background, return_exceptions=True)
+        await self._flush()
+        self._sampler = None

@@ -1,0 +1,76 @@
+"""Detects when the new processes of restarted members start.
+
+A lever returns only once the member is ready, which is later.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import AsyncIterator, Mapping
+from typing import Final
+
+from meshkit_chaos.clock import Clock
+from meshkit_chaos.environments.protocol import BoundsStarts, Environment, SeesStarts
+from meshkit_chaos.errors import EnvironmentProblem
+from meshkit_chaos.faults import Join, LeverCall, MemberState, Start
+
+_POLL_INTERVAL_S: Final = 0.05
+
+
+class StartTimeBounds:
+    """The interval in which the last member's process started: from ``not_before`` to ``since``, in monotonic ns.
+
+    A bound is None if it was not observed.
+    """
+
+    def __init__(self) -> None:
+        self.not_before: int | None = None
+        self.since: int | None = None
+
+
+@contextlib.asynccontextmanager
+async def detect_start(
+    environment: Environment, clock: Clock, calls: tuple[LeverCall, ...], *, replacing: Mapping[str, MemberState] | None = None
+) -> AsyncIterator[StartTimeBounds]:
+    """Measure when the members that ``calls`` start begin to run, while the body executes those calls.
+
+    ``replacing`` holds the earlier member states. Only a process with a different identity counts as started.
+    """
+    bounds = StartTimeBounds()
+    members = {call.member for call in calls if isinstance(call, Start | Join)}
+    if not members:
+        yield bounds
+        return
+    if isinstance(environment, SeesStarts):
+        yield bounds
+        start_times = [since for member in members if (since := environment.running_since(member)) is not None]
+        bounds.since = max(start_times) if len(start_times) == len(members) else None
+        if isinstance(environment, BoundsStarts) and bounds.since is not None:
+            bounds.not_before = max(environment.started_after(member) or 0 for member in members) or None
+        return
+    poller = asyncio.create_task(_poll_until_started(environment, clock, bounds, _identities(members, replacing)))
+    try:
+        yield bounds
+    finally:
+        poller.cancel()
+        await asyncio.gather(poller, return_exceptions=True)
+
+
+def _identities(members: set[str], states: Mapping[str, MemberState] | None) -> dict[str, str]:
+    """Return each member's process identity in ``states``, or an empty string if it is unknown."""
+    return {name: states[name].identity if states and name in states else "" for name in members}
+
+
+async def _poll_until_started(environment: Environment, clock: Clock, bounds: StartTimeBounds, before: dict[str, str]) -> None:
+    """Poll until every member in ``before`` is up with a new process identity, and update ``bounds``."""
+    while bounds.since is None:
+        await asyncio.sleep(_POLL_INTERVAL_S)
+        with contextlib.suppress(EnvironmentProblem):
+            polled_at, states = clock.monotonic_ns(), await environment.observe()
+            if all(
+                name in states and states[name].up and states[name].identity != identity for name, identity in before.items()
+            ):
+                bounds.since = clock.monotonic_ns()
+            else:
+                bounds.not_before = polled_at

@@ -1,0 +1,165 @@
+"""The rollback that the watchdog performs once its runner is gone, with retries while a lever fails.
+
+No lease is held between attempts, so that ``recover`` can run first. Progress is written to the environment's quarantine note,
+which ``env status`` shows.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import sys
+from pathlib import Path
+from typing import Final
+
+import msgspec
+
+from meshkit_chaos.clock import Clock, iso
+from meshkit_chaos.environments.kinds.driver import load_driver
+from meshkit_chaos.environments.state import (
+    STATE,
+    EnvironmentState,
+    OpenRun,
+    load_owned_state,
+    load_quarantine,
+    save_open_run,
+    save_quarantine,
+    save_state,
+)
+from meshkit_chaos.errors import ChaosError, EnvironmentBusy
+from meshkit_chaos.journal.record import Record
+from meshkit_chaos.run.recovery import RecoveryOptions, RecoveryResult, is_cleaned_up, resolve_environment_folder, undo_run
+from meshkit_chaos.run.retry_backoff import RetryStatus, retry_until_done
+from meshkit_chaos.scenario.kinds.registry import kind_of
+
+_JOURNAL_LOCK_TIMEOUT_NS: Final = 5 * 10**9
+_JOURNAL_LOCK_POLL_S: Final = 0.005
+
+
+class WatchdogRollback:
+    """Rolls back a run on behalf of the watchdog, and retries until that succeeds.
+
+    It is created while the runner is alive, and keeps a copy of the environment's state in case the file is deleted.
+    """
+
+    def __init__(self, folder: Path, record: Record, clock: Clock, *, leases: tuple[int, ...]) -> None:
+        self._folder = folder
+        self._clock = clock
+        self._leases = leases
+        self._environment: Path | None = None
+        self._state: EnvironmentState | None = None
+        if record.started is not None:
+            load_driver(record.started.plan.environment)  # import now, because the installation may be gone when it is needed
+            kind_of(record.started.plan.environment)
+        if record.started is not None and not record.started.deployed:
+            self._environment = resolve_environment_folder(folder, record.started)
+            self._state = load_owned_state(self._environment)
+
+    def is_needed_after(self, record: Record) -> bool:
+        """Return whether a finished run left a persistent environment dirty, or left containers or pods behind."""
+        outlives_boots = record.started is not None and kind_of(record.started.plan.environment).outlives_boots
+        return (outlives_boots or self._environment is not None) and not is_cleaned_up(record)
+
+    async def roll_back(self, record: Record, reason: str | None) -> bool:
+        """Roll back the run with retries, and return whether everything was undone in the end.
+
+        ``reason`` is why the runner is gone, or None if the journal has its final entry.
+        """
+        if reason is None:
+            self._let_go()
+        else:
+            self._restore_state_file(record)
+
+        async def attempt() -> bool:
+            """Try the rollback once, release the inherited leases, and return whether it succeeded."""
+            options = RecoveryOptions(
+                writer="watchdog",
+                reason=reason or "",
+                known=record,
+                has_lease=bool(self._leases),
+                records=reason is not None,
+            )
+            try:
+                return await self._try_undo(options)
+            finally:
+                self._let_go()
+
+        return await retry_until_done(attempt, self._clock, on_failure=self._report_retries)
+
+    async def _try_undo(self, options: RecoveryOptions) -> bool:
+        """Try the rollback once, and return whether it succeeded.
+
+        Errors are logged and not raised, so that the attempt is repeated: no other process may ever undo this run.
+        """
+        try:
+            return (
+                await self._undo_when_unlocked(options)
+            ).members_restored  # an unwritable journal is no reason to undo again
+        except (BlockingIOError, EnvironmentBusy):
+            return False  # another process is undoing, or the runner started its next run: retry later
+        except ChaosError as error:
+            _log(f"{error.message} {error.hint}".strip())
+        except Exception as error:  # noqa: BLE001  # a bug of ours must not leave the system broken
+            _log(f"{type(error).__name__}: {error}")
+        return False
+
+    async def _undo_when_unlocked(self, options: RecoveryOptions) -> RecoveryResult:
+        """Undo the run as soon as its journal is unlocked. Raises BlockingIOError if it stays locked.
+
+        The lock outlives the runner while one of its children is between fork and exec, and only after exec does that child
+        carry the marker by which it is found. A process that holds the lock for longer is already undoing the run.
+        """
+        until = self._clock.monotonic_ns() + _JOURNAL_LOCK_TIMEOUT_NS
+        while True:
+            try:
+                return await undo_run(self._folder, self._clock, options)
+            except BlockingIOError:
+                if self._clock.monotonic_ns() >= until:
+                    raise
+                await asyncio.sleep(_JOURNAL_LOCK_POLL_S)
+
+    def _let_go(self) -> None:
+        """Release the leases inherited from the runner. Each later attempt acquires its own lease."""
+        for descriptor in self._leases:
+            os.close(descriptor)
+        self._leases = ()
+
+    def _restore_state_file(self, record: Record) -> None:
+        """Write the environment's state file again if it was deleted during the run, because the undo needs it."""
+        if self._environment is None or self._state is None or record.started is None or (self._environment / STATE).exists():
+            return
+        try:
+            save_state(self._environment, self._state)
+            save_open_run(self._environment, OpenRun(run=str(self._folder), id=record.started.run))
+        except (ChaosError, OSError) as error:
+            _log(f"the saved state of the environment is missing, and cannot be written again: {error}")
+
+    def _report_retries(self, status: RetryStatus) -> None:
+        """Add the retry status to the environment's quarantine note, to show that the watchdog is still trying."""
+        note = load_quarantine(self._environment) if self._environment is not None else None
+        if note is None or self._environment is None:
+            return
+        lines = (*(line for line in note.differences if not line.startswith(_RETRY_PREFIX)), _describe_retries(status))
+        try:
+            save_quarantine(self._environment, msgspec.structs.replace(note, differences=lines))
+        except OSError as error:
+            _log(f"the progress of the rollback cannot be saved: {error}")
+
+
+_RETRY_PREFIX: Final = "the watchdog has tried"
+
+
+def _describe_retries(status: RetryStatus) -> str:
+    """Describe how often the watchdog has tried, and when it will retry or give up."""
+    times = "once" if status.count == 1 else f"{status.count} times"
+    if not status.next_at:
+        return f"{_RETRY_PREFIX} {times} and given up"
+    return (
+        f"{_RETRY_PREFIX} {times} (pid {os.getpid()}); it retries at {iso(status.next_at)}, and gives up at {iso(status.until)}"
+    )
+
+
+def _log(line: str) -> None:
+    """Write a line to stderr, which is the watchdog's log."""
+    sys.stderr.write(f"{line}\n")
+    sys.stderr.flush()

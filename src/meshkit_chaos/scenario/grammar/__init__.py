@@ -1,0 +1,1 @@
+"""The keys of scenario, environment and test files, with their types and descriptions."""

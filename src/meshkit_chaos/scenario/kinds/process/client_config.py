@@ -1,0 +1,61 @@
+"""Building and linting of the ``clients`` of a process environment."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from meshkit_chaos.config.field_defaults import build_value
+from meshkit_chaos.config.problem_collector import Location
+from meshkit_chaos.scenario.build.binaries import lint_command
+from meshkit_chaos.scenario.checks import lint_check, lint_template, lint_url
+from meshkit_chaos.scenario.environment import ClientDescription, EnvironmentDescription
+from meshkit_chaos.scenario.kinds.process.grammar import ClientText, ProcessText
+from meshkit_chaos.scenario.lint.reachable_thresholds import template_names_of
+from meshkit_chaos.scenario.templates import MEMBER_TEMPLATES
+
+
+def build_clients(texts: list[ClientText] | None, *, default_user: str) -> tuple[ClientDescription, ...]:
+    """Build the description of each client. ``default_user`` applies to clients that set no ``user``."""
+    return tuple(_build_client(text, default_user) for text in texts or ())
+
+
+def _build_client(text: ClientText, default_user: str) -> ClientDescription:
+    return build_value(
+        ClientDescription,
+        text,
+        name=text.name,
+        command=text.command,
+        ports=tuple(text.ports or ()),
+        ready=text.ready.ready() if text.ready else None,
+        user=text.user or default_user,
+    )
+
+
+def lint_clients(text: ProcessText, description: EnvironmentDescription, at: Location) -> None:
+    """Report clients with duplicate names, numbered ports or invalid settings."""
+    names = {member.name for member in description.members}
+    for number, client in enumerate(text.clients or ()):
+        place = at.child("clients", number)
+        if isinstance(client.ports, dict):
+            place.child("ports").report("MC122", "the ports of clients cannot have numbers", hint="write ports: [metrics]")
+        if client.name in names:
+            place.child("name").report("MC110", f"two members or clients are called {client.name!r}", hint="rename one of them")
+        names.add(client.name)
+        _lint_client(client, description, place)
+
+
+def _lint_client(client: ClientText, description: EnvironmentDescription, at: Location) -> None:
+    """Lint one client's command, environment variables, metrics URL and readiness check."""
+    known = replace(template_names_of(description), ports=frozenset(client.ports or ()), member=MEMBER_TEMPLATES)
+    lint_command(client.command, at=at.child("command"), known=known, binaries=frozenset(description.binaries))
+    for name, value in (client.env or {}).items():
+        lint_template(value, at=at.child("env", name), known=known)
+    if client.once and client.metrics is not None:
+        at.child("metrics").report(
+            "MC122", "a client with `once` exits, so it has no metrics to scrape", hint="remove `metrics` or `once`"
+        )
+    if client.metrics is not None:
+        lint_template(client.metrics, at=at.child("metrics"), known=replace(known, secrets=frozenset()))
+        lint_url(client.metrics, at=at.child("metrics"))
+    if client.ready is not None:
+        lint_check(client.ready.value(), at=at.child("ready"), known=known)

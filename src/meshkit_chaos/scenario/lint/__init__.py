@@ -1,0 +1,1 @@
+"""Checks of scenarios that the grammar cannot express."""

@@ -1,0 +1,131 @@
+"""Lint rules for objectives (SLOs): each must be measurable, and able to both pass and fail."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Final
+
+from meshkit_chaos.config.problem_collector import Location
+from meshkit_chaos.scenario.build.indicators import AnalysedIndicator
+from meshkit_chaos.scenario.build.scenarios import ScenarioDraft
+from meshkit_chaos.scenario.model import FaultStep
+from meshkit_chaos.slo import Duration, Objective
+
+_MIN_LIMIT_TO_RANGE_RATIO: Final = 4
+_MIN_SAMPLES_PER_LIMIT: Final = 2
+_MAX_SAMPLES_PER_RANGE: Final = 10
+
+
+def lint_objectives(draft: ScenarioDraft, measured: Mapping[str, AnalysedIndicator]) -> None:
+    """Report missing, duplicate, unmeasurable and ineffective objectives of a scenario."""
+    objectives = draft.scenario.objectives
+    at = draft.at.child("objectives")
+    if not objectives:
+        at.report(
+            "MC108", f"scenario {draft.scenario.id} has no objectives", hint="add an objective: {converge: …, within: 5s}"
+        )
+    elif all(objective.informational for objective in objectives):
+        at.report(
+            "MC108",
+            "every objective is informational, so the scenario can have no verdict",
+            hint="remove `informational` from one of them",
+        )
+    else:
+        deciding = [objective for objective in objectives if not objective.informational]
+        _lint_fault_coverage(deciding, at, faultless=draft.scenario.quiet)
+    _lint_duplicate_ids(objectives, at)
+    faults = [placed.step.id for placed in draft.steps if isinstance(placed.step, FaultStep)]
+    for number, objective in enumerate(objectives):
+        place = at.child(number)
+        _lint_after(objective, faults, place)
+        _lint_tolerance(objective, draft.scenario.steady_state.lasting, place)
+        if (found := measured.get(objective.indicator)) is not None:
+            _lint_measurable(objective, found, place)
+
+
+def _lint_fault_coverage(deciding: list[Objective], at: Location, *, faultless: bool) -> None:
+    """Report if the objectives that decide the verdict cover only the baseline, or need not detect the fault."""
+    if faultless:
+        if all(objective.during == "baseline" for objective in deciding):
+            message = "the verdict depends only on objectives for the baseline phase, so the rest of the run is not evaluated"
+            at.report("MC108", message, hint=f"write {{stay: {deciding[0].indicator}, during: hold}}")
+    elif all(objective.during == "baseline" for objective in deciding):
+        message = (
+            "the verdict depends only on objectives for the baseline phase, so the scenario passes whatever the fault does"
+        )
+        at.report("MC108", message, hint="add an objective that covers the fault: {converge: …, within: 5s}")
+    elif all(objective.disturbance == "optional" for objective in deciding if objective.type.measures == "time") and not any(
+        objective.type.measures == "share" and objective.during != "baseline" for objective in deciding
+    ):
+        message = "every objective that decides the verdict can pass without detecting the fault"
+        hint = (
+            "remove `disturbance: optional` from one of them, so that an indicator that cannot detect the fault does not pass"
+        )
+        at.report("MC105", message, hint=hint, severity="warning")
+
+
+def _lint_tolerance(objective: Objective, baseline: Duration, at: Location) -> None:
+    """Report an objective that cannot fail, because it allows 100% bad time or tolerates the whole baseline."""
+    if objective.allowed.value >= 1:
+        at.child("allowed").report(
+            "MC105",
+            f"the indicator may be bad {objective.allowed} of the time, so this objective cannot fail",
+            hint="use a smaller share",
+        )
+    if objective.during == "baseline" and objective.tolerate is not None and objective.tolerate >= baseline:
+        message = (
+            f"outages of {objective.tolerate} are tolerated and the baseline lasts {baseline}, so this objective cannot fail"
+        )
+        at.child("tolerate").report("MC105", message, hint=f"write less than {baseline}")
+
+
+def _lint_duplicate_ids(objectives: tuple[Objective, ...], at: Location) -> None:
+    first: dict[str, int] = {}
+    for number, objective in enumerate(objectives):
+        if objective.id in first:
+            line = at.child(first[objective.id]).line
+            message = f"two objectives are called {objective.id!r}; the first is on line {line}"
+            at.child(number).report("MC110", message, hint="give one of them an `id`")
+        first.setdefault(objective.id, number)
+
+
+def _lint_after(objective: Objective, faults: list[str], at: Location) -> None:
+    """Report an objective whose ``after`` key does not name a fault step."""
+    if objective.after is not None and objective.after not in faults:
+        known = f"fault steps: {', '.join(faults)}" if faults else "the scenario has no fault step"
+        hint = at.suggest(objective.after, faults) or known
+        at.child("after").report("MC102", f"`after` does not name a fault step: {objective.after!r}", hint=hint)
+
+
+def _lint_measurable(objective: Objective, measured: AnalysedIndicator, at: Location) -> None:
+    """Report an objective that the indicator's sampling interval or query range is too coarse to measure."""
+    limit, min_limit = objective.within, measured.every * _MIN_SAMPLES_PER_LIMIT
+    if limit is not None and limit < min_limit:
+        message = f"a limit of {limit} is shorter than two sampling intervals of {measured.every}, so it cannot be measured"
+        at.child("within").report("MC107", message, hint=f"write at least {min_limit}")
+    if measured.facts is None:
+        return
+    window = Duration(measured.facts.longest_window_ns)
+    if limit is not None and window.ns * _MIN_LIMIT_TO_RANGE_RATIO > limit.ns:
+        message = (
+            f"this query cannot detect a recovery faster than its range of {window}, which is more than a quarter of the "
+            f"objective's limit of {limit}"
+        )
+        hint = f"use a range of at most {Duration(limit.ns // _MIN_LIMIT_TO_RANGE_RATIO)}"
+        at.child("within").report("MC106", message, hint=hint)
+    zero_tolerance = objective.tolerate == Duration(0) and objective.allowed.value == 0  # outage length is irrelevant
+    if limit is None and not zero_tolerance and window > measured.every * _MAX_SAMPLES_PER_RANGE:
+        message = f"the query's range of {window} makes a short outage appear as long as the range"
+        at.child(objective.form).report("MC106", message, hint="use a shorter range", severity="warning")
+
+
+def lint_multiple_series(draft: ScenarioDraft, measured: Mapping[str, AnalysedIndicator], warned: set[str]) -> None:
+    """Warn, at its first use, about an indicator whose query may return several series. Updates ``warned``."""
+    for name, at in draft.uses:
+        found = measured.get(name)
+        if found is None or found.facts is None or name in warned:
+            continue
+        warned.add(name)
+        if not found.facts.single and found.indicator.kind == "state" and not found.indicator.alert:
+            message = f"{name}: the query may return several series, which makes its value unknown"
+            at.report("MC115", message, hint=f"aggregate it: sum({found.indicator.query})")

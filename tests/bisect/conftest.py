@@ -1,0 +1,21 @@
+"""A repository of one's own; trackers and runners of pipelines are those of other tests."""
+
+from __future__ import annotations
+
+import sys
+from pathlib import Path
+
+import pytest
+from made_up_repository import MadeUpRepository
+
+for room in ("notify", "pipelines"):
+    sys.path.append(str(Path(__file__).parents[1] / room))
+
+
+@pytest.fixture
+def repository(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> MadeUpRepository:
+    """The tiny mesh at its good commit, as the working folder."""
+    made = MadeUpRepository(tmp_path / "the mesh")
+    monkeypatch.setenv("XDG_CACHE_HOME", str(made.home))
+    monkeypatch.chdir(made.folder)
+    return made

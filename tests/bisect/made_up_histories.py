@@ -1,0 +1,136 @@
+"""Histories that exist only as numbers, with a planted culprit, and whole searches and comparisons in them."""
+
+from __future__ import annotations
+
+import random
+from collections.abc import Callable, Collection
+from dataclasses import dataclass
+from math import exp
+from statistics import NormalDist
+
+from meshkit_chaos.bisect.build_comparison import BuildDifference, default_pair_count, find_differences
+from meshkit_chaos.bisect.commit_range import Commit, CommitRange
+from meshkit_chaos.bisect.culprit_search import CulpritSearch, SearchSettings, SearchState
+from meshkit_chaos.bisect.trials import CommitTrial, InjectionPoint, ObjectiveResult
+from meshkit_chaos.slo import Duration
+
+SECOND = 10**9
+LIMIT, ROUND, WINDOW = 3 * SECOND, SECOND // 10, 10 * SECOND
+SCATTER = 0.15
+RUN_MINUTES, BUILD_MINUTES = 1, 3
+KINDS = ("hangs", "slower", "moment", "noisy")
+SETTINGS = SearchSettings(window=Duration(WINDOW))
+
+Mesh = Callable[[int, InjectionPoint], ObjectiveResult | None]
+"""One run of a commit; None: it had no verdict."""
+
+
+def line_of(count: int, *, reverts: dict[int, int] | None = None, parents: dict[int, list[int]] | None = None) -> CommitRange:
+    """A good commit and so many after it, each the child of the one before unless ``parents`` says otherwise."""
+    return CommitRange(
+        [
+            Commit(
+                id=f"c{number}",
+                parents=tuple(f"c{parent}" for parent in (parents or {}).get(number, [number - 1])),
+                reverts=f"c{reverts[number]}" if reverts and number in reverts else "",
+                author="Ada",
+                subject=f"Change {number}",
+            )
+            for number in range(count + 1)
+        ]
+    )
+
+
+def measured(seconds: float, *, limit: int = LIMIT) -> ObjectiveResult:
+    lo = int(seconds * SECOND) // ROUND * ROUND
+    return ObjectiveResult(failed=lo >= limit, lo=lo, hi=lo + ROUND, limit=limit)
+
+
+@dataclass(frozen=True)
+class Planted:
+    history: CommitRange
+    culprit: int
+    mesh: Mesh
+
+
+def planted(kind: str, *, rate: float, seed: int) -> Planted:
+    """8 to 200 commits, one of which makes runs fail at this rate.
+
+    ``hangs``: by chance, and the other runs are as quick as ever. ``slower``: all runs are slower, and some cross the limit.
+    ``moment``: in a part of the window, which a run hits to within 0.2 s. ``noisy``: as ``hangs``, but good commits fail in 2 %
+    of runs, too, and an innocent commit makes all runs 40 % slower. ``machine``: all commits fail alike, the good one too.
+    """
+    chance = random.Random(f"{kind} {rate} {seed}")
+    count = round(8 * (200 / 8) ** chance.random())
+    culprit, innocent, phase = chance.randint(1, count), chance.randint(1, count), chance.random()
+    culprit = 0 if kind == "machine" else culprit
+    slowed = LIMIT / SECOND * exp(SCATTER * NormalDist().inv_cdf(min(rate, 0.99999)))
+
+    def mesh(commit: int, aim: InjectionPoint) -> ObjectiveResult:
+        bad, usual = commit >= culprit, 1.2 * (1.4 if kind == "noisy" and commit >= innocent else 1)
+        if kind == "slower":
+            return measured((slowed if bad else usual) * chance.lognormvariate(0, SCATTER))
+        luck = (aim.moment / WINDOW + phase + chance.uniform(-0.02, 0.02)) % 1 if kind == "moment" else chance.random()
+        hangs = luck < (rate if bad else 0.02 if kind == "noisy" else 0)
+        return measured((8 if hangs else usual) * chance.lognormvariate(0, SCATTER))
+
+    return Planted(line_of(count), culprit, mesh)
+
+
+def searched(
+    history: CommitRange,
+    mesh: Mesh,
+    *,
+    settings: SearchSettings = SETTINGS,
+    broken: Collection[int] = (),
+    runs: int = 1000,
+    after: CulpritSearch | None = None,
+) -> tuple[CulpritSearch, SearchState]:
+    """Search to the end, or for so many runs. ``broken``: commits that do not build. ``after``: a search to go on with."""
+    trials = list(after.trials) if after else []
+    builds: dict[int, str | None] = dict(after.builds) if after else {0: "good", history.bad: "bad"}
+    while True:
+        search = CulpritSearch(history, settings, trials=trials, builds=builds, build_cost=BUILD_MINUTES / RUN_MINUTES)
+        state = search.state()
+        if state.next_run is None or len(trials) >= runs:
+            return search, state
+        commit, aim, purpose = state.next_run
+        if builds.setdefault(commit, None if commit in broken else str(commit)) is not None:
+            result = mesh(commit, aim)
+            trials.append(
+                CommitTrial(
+                    id=str(len(trials)),
+                    commit=f"c{commit}",
+                    aim=aim,
+                    purpose=purpose,
+                    machine=settings.machine,
+                    results={"leader": result} if result else {},
+                    problem="" if result else "a member did not start",
+                )
+            )
+
+
+def trial_of(result: ObjectiveResult | None) -> CommitTrial:
+    results, problem = ({"leader": result}, "") if result else ({}, "a member did not start")
+    return CommitTrial(id="", commit="", aim=InjectionPoint(seed=0), purpose="compare", results=results, problem=problem)
+
+
+def compared(*, factor: float, seed: int, scenarios: int = 1) -> tuple[BuildDifference, ...]:
+    """Two builds whose elections take 1 to 2 s, a second round in one run of twenty, on a machine that drifts.
+
+    In the first scenario the head takes ``factor`` times as long.
+    """
+    chance, speed = random.Random(seed), 1.0
+
+    def run(times: float) -> CommitTrial:
+        nonlocal speed
+        speed *= chance.lognormvariate(0, 0.02)
+        seconds = chance.uniform(1, 2) + (chance.uniform(1, 2) if chance.random() < 0.05 else 0)
+        return trial_of(measured(seconds * speed * times, limit=60 * SECOND))
+
+    return find_differences(
+        {
+            str(one): [(run(1), run(1 if one else factor)) for _ in range(default_pair_count(scenarios))]
+            for one in range(scenarios)
+        }
+    )

@@ -1,0 +1,83 @@
+"""What is said of two builds, and how often that is wrong."""
+
+from __future__ import annotations
+
+import random
+
+import pytest
+from made_up_histories import SECOND, compared, measured, trial_of
+
+from meshkit_chaos.bisect.build_comparison import FALSE_POSITIVE_RATE, BuildDifference, find_differences
+from meshkit_chaos.bisect.comparison_report import summarize_differences
+from meshkit_chaos.bisect.trials import ObjectiveResult, extract_objective_results
+from meshkit_chaos.judge.verdict import Finding, Measurement, Verdict
+from thoroughness import examples
+
+Runs = list[ObjectiveResult | None]
+QUICK: Runs = [measured(1.05 + number % 3 / 10) for number in range(12)]
+SLOW: Runs = [measured(2.35 + number % 4 / 10) for number in range(12)]
+NEVER = ObjectiveResult(failed=True, lo=9 * SECOND, limit=3 * SECOND)
+
+
+def difference(base: Runs, head: Runs) -> BuildDifference:
+    return find_differences(
+        {"leader-killed": [(trial_of(one), trial_of(other)) for one, other in zip(base, head, strict=True)]}
+    )[0]
+
+
+@pytest.mark.parametrize(
+    ("base", "head", "verdict", "sentence"),
+    [
+        (QUICK, SLOW, "fail", "1.15 s to 1.55 s slower"),
+        (SLOW, QUICK, "pass", "1.15 s to 1.55 s faster"),
+        (QUICK, QUICK[::-1], "pass", "no difference above 200 ms was detected in 12 runs of each"),
+        (QUICK, [NEVER] * 12, "fail", "fails, unlike the base: in 12 of 12 runs (base: 0); at least 7.75 s slower"),
+        ([NEVER] * 12, QUICK, "pass", "fails less often: in 0 of 12 runs (base: 12"),
+        (QUICK, [NEVER, *QUICK[1:]], "inconclusive", "fails in 1 of 12 runs (base: 0); this may be chance"),
+        (QUICK[:3], SLOW[:3], "inconclusive", "too few runs to detect any difference"),
+        (QUICK, [None] * 12, "inconclusive", "12 of 12 pairs of runs had no verdict: a member did not start"),
+        ([], [], "inconclusive", "too few runs"),
+    ],
+)
+def test_a_difference_is_told_with_its_bounds(base: Runs, head: Runs, verdict: str, sentence: str) -> None:
+    """Want of evidence is never a pass."""
+    found = difference(base, head)
+    assert sentence in found.sentence
+    assert summarize_differences([found])[0] == verdict
+
+
+@pytest.mark.parametrize("scenarios", [1, pytest.param(5, marks=pytest.mark.slow)])
+def test_equal_builds_are_seldom_called_different_and_a_doubling_is_found(scenarios: int) -> None:
+    """In a thousand comparisons with the default number of runs, however many scenarios each has."""
+    seeds = range(examples(1000))
+    claimed = sum(any(one.kind != "same" for one in compared(factor=1, seed=seed, scenarios=scenarios)) for seed in seeds)
+    found = sum(compared(factor=2, seed=seed, scenarios=scenarios)[0].kind == "slower" for seed in seeds)
+    assert claimed <= FALSE_POSITIVE_RATE * len(seeds)
+    assert found >= 0.95 * len(seeds)
+
+
+@pytest.mark.slow
+def test_slower_is_said_exactly_where_scipy_rejects() -> None:
+    """For exact times the bounds are those of the signed-rank test."""
+    stats, chance = pytest.importorskip("scipy.stats"), random.Random(1)
+    for _ in range(200):
+        base, head = ([int(chance.gauss(mean, 1) * SECOND) for _ in range(12)] for mean in (10, 11))
+        found = difference(*([ObjectiveResult(failed=False, lo=time, hi=time) for time in times] for times in (base, head)))
+        assert (found.kind == "slower") == (stats.wilcoxon(head, base, alternative="greater").pvalue <= FALSE_POSITIVE_RATE / 4)
+
+
+@pytest.mark.parametrize(
+    ("lo", "hi", "around", "kept"),
+    [(95, 105, "pass", True), (20, 300, "pass", False), (150, 160, "pass", False), (95, 105, "invalid", False)],
+)
+def test_a_time_too_close_to_call_still_counts_as_a_time(lo: int, hi: int, around: str, kept: bool) -> None:
+    """One with gaps does not, nor a failure that a busy machine excuses, nor one of an invalid run."""
+    time = Measurement(lo=lo, hi=hi, limit=100, resolution=10, window=(0, 400))
+    findings = (
+        Finding(about="objective", id="leader", verdict="inconclusive", sentence="", measured=time),
+        Finding(about="assumption", id="steady", verdict=around, sentence=""),
+    )
+    run = Verdict(
+        run="", scenario="", title="", verdict="inconclusive", outcome="completed", environment="clean", findings=findings
+    )
+    assert [one.verdict for one in extract_objective_results(run).values()] == ["inconclusive"] * kept

@@ -1,0 +1,96 @@
+"""Repositories as they grow: old branches, builds that change, submodules, work that is not committed."""
+
+from __future__ import annotations
+
+import shutil
+from pathlib import Path
+
+import pytest
+from made_up_histories import line_of, measured, searched
+from made_up_repository import MadeUpRepository, silence
+
+from meshkit_chaos.bisect.commit_runs import CommitOptions, commit_runner
+from meshkit_chaos.bisect.search_report import collect_search_notes
+from meshkit_chaos.cli.app import run
+from meshkit_chaos.history.opening import open_history
+
+Said = pytest.CaptureFixture[str]
+OPTIONS = CommitOptions(file=Path("chaos-scenarios.yaml"), environment=None, source=None, given={}, out=Path("out"), allow=True)
+OLD_BRANCH = line_of(10, parents={1: [-5], 7: [0, 6]})
+"""Commits 1 to 6 are of a branch that began before the good commit; 7 merges it."""
+
+
+@pytest.mark.parametrize(("culprit", "inherited"), [(9, range(1, 7)), (4, ()), (7, ()), (1, ())])
+def test_an_old_branch_is_not_blamed_for_a_fix_that_it_lacks(culprit: int, inherited: range) -> None:
+    """It is still searched where its merge brought the failure. Its first commit is named with a doubt."""
+    search, state = searched(OLD_BRANCH, lambda commit, _: measured(8 if commit >= culprit or commit in inherited else 1))
+    assert (state.outcome, state.suspects and state.suspects.commits, state.steps) == ("found", 1 << culprit, ())
+    assert any("--good c-5" in one for one in collect_search_notes(search, state)) is (culprit == 1)
+
+
+@pytest.mark.slow
+def test_each_commit_is_built_as_it_says_itself(repository: MadeUpRepository) -> None:
+    """A flag of the compiler can be the culprit, and an old commit lacks the files that a new command names."""
+    flag = repository.edit("Optimise", "mesh.yaml", "[cc,", "[cc, -O1,")
+    unreadable = repository.edit("A slip", "mesh.yaml", "kind: process", "kind: [")
+    repository.git("revert", "--no-edit", unreadable)
+    repository.git("mv", "mesh.c", "main.c")
+    repository.edit("Rename", "mesh.yaml", "mesh.c]", "main.c]")
+    source = OPTIONS.repository()
+    with commit_runner(OPTIONS, source, documents_of=source.commit("HEAD")) as runner:
+        assert len({runner.builds.require_build(source.commit(name)).identity for name in ("good", flag)}) == 2
+        assert "main.c" in runner.builds.get_or_build(source.commit(unreadable)).problem
+
+
+@pytest.mark.slow
+def test_a_folder_that_a_commit_lacks_is_named(repository: MadeUpRepository, capsys: Said) -> None:
+    """It is not the compiler that is missing."""
+    Path("service").mkdir()
+    repository.git("mv", *repository.git("ls-files").split(), "service")
+    repository.git("commit", "--message", "Move")
+    assert run(["compare", "good", "HEAD", "--file", "service/chaos-scenarios.yaml", "--allow-commands"]) == 2
+    assert "this commit has no directory service" in capsys.readouterr().err
+
+
+def test_submodules_come_from_the_checkout(repository: MadeUpRepository, tmp_path: Path) -> None:
+    """At the commit that was pinned then, and without their server: a CI job has given up its credentials by now."""
+    library = MadeUpRepository(tmp_path / "library")
+    library.commit("Wait longer", silence(400))
+    repository.git("-c", "protocol.file.allow=always", "submodule", "add", "--quiet", "../library", "third party")
+    repository.git("commit", "--message", "Use the library")
+    repository.git("-C", "third party", "checkout", "--quiet", "good")
+    shutil.rmtree(library.folder)
+    source = OPTIONS.repository()
+    source.check_out(source.commit("HEAD"), tmp_path / "tree", variables={})
+    assert "400" in (tmp_path / "tree/third party/election.h").read_text()
+    assert "300" in Path("third party/election.h").read_text()
+
+
+@pytest.mark.slow
+def test_a_comparison_says_what_is_not_the_change(repository: MadeUpRepository, capsys: Said) -> None:
+    """What the base gained since, and what is not committed. Its own folder stays out of `git status`."""
+    fork = repository.head
+    repository.commit("Notes", {"NOTES": "on main"})
+    repository.git("switch", "--quiet", "--create", "change", fork)
+    repository.commit("Other notes", {"TODO": "on a branch"})
+    Path("election.h").write_text("not committed")
+    assert run(["compare", "main", "HEAD", "--allow-commands"]) == 0
+    printed = capsys.readouterr().out
+    assert f"compare with {fork[:10]}" in printed
+    assert "These uncommitted changes are not compared: election.h." in printed
+    assert repository.git("status", "--short") == "M election.h"
+
+
+@pytest.mark.parametrize(("modules", "code"), [("[leadership]", 0), ("[leadershp]", 4), ("leadership", 4)])
+def test_lint_knows_the_table_of_modules(repository: MadeUpRepository, modules: str, code: int) -> None:
+    """So `lint *.yaml` works beside it, also where a path is called like a key of another document."""
+    (repository.folder / "chaos-modules.yaml").write_text(f"src/: {modules}\nrequirements: []\n")
+    assert run(["lint", "chaos-modules.yaml"]) == code
+
+
+def test_the_address_of_the_history_is_not_printed(repository: MadeUpRepository, capsys: Said) -> None:
+    """It may hold a password."""
+    place = str(repository.home / "hunter2")
+    with open_history(place, make=True):
+        assert run(["bisect", "--history", place]) == 0
+    assert "hunter2" not in capsys.readouterr().err

@@ -1,0 +1,73 @@
+"""The comment on a pull request."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+from fake_pull_requests import TOKEN, FakePullRequests
+from served import served
+
+from meshkit_chaos.bisect.build_comparison import BuildDifference
+from meshkit_chaos.bisect.commit_range import Commit
+from meshkit_chaos.bisect.pull_request_comment import MARKER
+from meshkit_chaos.bisect.result_files import CompareResult
+from meshkit_chaos.cli.app import run
+from meshkit_chaos.json_codec import encode
+
+
+@pytest.fixture
+def github(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[FakePullRequests]:
+    fake = FakePullRequests({number: f"head-{number}" for number in range(1, 21)})
+    monkeypatch.chdir(tmp_path)
+    with served(fake) as url:
+        for name, value in {"GITHUB_API_URL": url, "GITHUB_REPOSITORY": "acme/mesh", "GITHUB_TOKEN": TOKEN}.items():
+            monkeypatch.setenv(name, value)
+        yield fake
+
+
+def comment(text: str, *, head: str = "head-18", rows: int = 1) -> int:
+    row = BuildDifference(scenario=text, objective="leader", kind="slower", sentence=text)
+    result = CompareResult(
+        base=Commit(id=text),
+        head=Commit(id="head-1"),
+        verdict="fail",
+        sentence=text,
+        differences=(row,) * rows,
+        notes=(text,) * rows,
+    )
+    Path("compare.json").write_bytes(encode(result))
+    return run(["comment", "compare.json", "--head", head])
+
+
+def test_there_is_one_comment_and_it_is_renewed(github: FakePullRequests) -> None:
+    """Behind pages of others that copy its marker; a result of an older push changes nothing."""
+    for _ in range(16):
+        github.write(18, MARKER, by="mona")
+    assert [comment("first"), comment("second"), comment("late", head="older")] == [0, 0, 0]
+    (ours,) = [one for one in github.comments if one["body"] != MARKER]
+    assert (ours["id"], ours["pull"]) == (16, 18)
+    assert "| ✗ | second, leader | second |" in ours["body"]
+
+
+def test_a_result_is_only_text(github: FakePullRequests) -> None:
+    """It mentions nobody, links to nothing, and fits into a comment."""
+    assert comment("@mona <img> [x](y)\n" + "@" * 500, rows=200) == 0
+    assert not any(markup in github.comments[0]["body"] for markup in ("@mona", "<img", "[x]("))
+
+
+def test_a_comment_that_does_not_arrive_is_no_success(github: FakePullRequests, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Nor is a file that is no result."""
+    monkeypatch.setenv("GITHUB_TOKEN", "another-token")
+    assert comment("first") == 2
+    Path("compare.json").write_text('{"document": "compare"}')
+    assert run(["comment", "compare.json", "--head", "head-18"]) == 4
+    assert not github.comments
+
+
+@pytest.mark.parametrize("answer", [{}, {"message": "queued"}, [], "<html>Sign in</html>"])
+def test_a_status_201_without_a_comment_is_no_success(github, monkeypatch, answer):
+    """A proxy may answer in GitHub's place."""
+    monkeypatch.setattr(github, "write", lambda *_, **__: answer)
+    assert comment("lost") == 2

@@ -1,0 +1,190 @@
+"""Real commits, compilers and processes. ``MESHKIT_CHAOS_BISECTIONS=all`` adds twelve searches, about half an hour."""
+
+from __future__ import annotations
+
+import os
+import random
+import shlex
+import shutil
+import signal
+import sys
+import time
+from contextlib import suppress
+from pathlib import Path
+from typing import Any
+
+import pytest
+from made_up_repository import MadeUpRepository, retries, silence
+
+import meshkit_chaos
+from meshkit_chaos.environments.processes import read_argv
+from stopping import stop_command
+
+pytestmark = [pytest.mark.slow, pytest.mark.lab]
+PACKS = Path(meshkit_chaos.__file__).with_name("packs")
+BISECT = ("bisect", "--good", "good")
+KILLS = int(os.environ.get("MESHKIT_CHAOS_BISECT_KILLS", "12"))
+
+
+def suspects(result: Any) -> tuple[str, list[str]]:
+    return result["outcome"], [commit["id"] for commit in result["suspects"]]
+
+
+def processes_of(repository: MadeUpRepository) -> list[int]:
+    """Whatever works in this test's folder: the tool, its helpers, compilers and members."""
+    found = []
+    for process in Path("/proc").glob("[0-9]*"):
+        with suppress(OSError):
+            place = f"{(process / 'cwd').readlink()}/ {' '.join(read_argv(int(process.name)))}"
+            if f"{repository.folder.parent}/" in place and int(process.name) != os.getpid():
+                found.append(int(process.name))
+    return found
+
+
+def assert_nothing_is_left(repository: MadeUpRepository) -> None:
+    for _ in range(600):
+        if not processes_of(repository):
+            break
+        time.sleep(0.1)
+    assert [read_argv(pid) for pid in processes_of(repository)] == []
+    assert len(repository.git("worktree", "list").splitlines()) == 1
+    assert not [*repository.home.glob("meshkit-chaos/worktrees/*"), *repository.folder.glob(".git/**/*.lock")]
+    assert repository.git("status", "--porcelain", "--untracked-files=no") == ""
+
+
+def test_a_search_that_is_killed_again_and_again_comes_to_its_end(repository: MadeUpRepository) -> None:
+    """No trial is lost and nothing is left. Every third time its sweeper and watchdog die with it: the next one cleans up."""
+    repository.edit("A slow build", "mesh.yaml", "[cc, -o, mesh, mesh.c]", "[sh, -c, 'sleep 0.5; cc -o mesh mesh.c']")
+    repository.harmless(2)
+    culprit = repository.commit("Wait longer", silence(1400))
+    repository.harmless(KILLS // 4)
+    chance, trials = random.Random(24), set[Path]()
+    for number in range(KILLS):
+        with repository.start(*BISECT) as process:
+            assert "commits from" in process.stderr.readline()
+            time.sleep(chance.uniform(0, 4))
+            stop_command(process.pid)
+            helpers = [pid for pid in processes_of(repository) if any(word.endswith("_main") for word in read_argv(pid))]
+            for pid in helpers if number % 3 == 2 else ():
+                with suppress(ProcessLookupError):
+                    os.kill(pid, signal.SIGKILL)
+            process.kill()
+        if number % 3 != 2:
+            assert_nothing_is_left(repository)
+        before, trials = trials, set(repository.folder.glob("chaos-bisect/trials/*/*.json"))
+        assert before <= trials
+    assert suspects(repository.result(*BISECT)) == ("found", [culprit])
+    assert_nothing_is_left(repository)
+
+
+def flaky(percent: int, seed: int) -> Any:
+    def plant(folder: Path) -> tuple[MadeUpRepository, str, list[str]]:
+        made, chance = MadeUpRepository(folder), random.Random(seed)
+        made.harmless(chance.randint(3, 20))
+        culprit = made.commit("Ask once more before taking over", retries(percent=percent))
+        made.harmless(chance.randint(4, 20))
+        return made, culprit, []
+
+    return pytest.param(plant, id=f"{percent}-percent-{seed}")
+
+
+def tangled(folder: Path) -> tuple[MadeUpRepository, str, list[str]]:
+    """A mistake that was reverted, commits that do not build, and the culprit on a branch."""
+    made = MadeUpRepository(folder)
+    mistake = made.commit("Wait longer", silence(1400))
+    made.harmless(5)
+    made.git("revert", "--no-edit", mistake)
+    made.commit("Half a thought", {"version.h": "#error not yet\n"})
+    made.harmless(1)
+    made.git("switch", "--quiet", "--create", "side")
+    culprit = made.commit("Ask once more before taking over", retries(percent=100))
+    made.git("switch", "--quiet", "main")
+    made.harmless(2)
+    made.git("merge", "--no-edit", "side")
+    return made, culprit, []
+
+
+def two_steps(folder: Path) -> tuple[MadeUpRepository, str, list[str]]:
+    made = MadeUpRepository(folder)
+    made.harmless(3)
+    made.commit("Wait longer", silence(700))
+    made.harmless(4)
+    culprit = made.commit("Ask once more before taking over", retries(percent=100, milliseconds=700))
+    made.harmless(3)
+    return made, culprit, []
+
+
+LAUNCHER = """#include <spawn.h>
+#include <stdlib.h>
+#include <sys/wait.h>
+#include "version.h"
+extern char **environ;
+int main(int count, char **words) {
+  pid_t etcd;
+  setenv("ETCD_ELECTION_TIMEOUT", "1000", 1);
+  return posix_spawnp(&etcd, words[1], 0, 0, words + 1, environ) || wait(0) < 0 ? 1 + VERSION : 0;
+}
+"""
+
+
+def etcd(folder: Path) -> tuple[MadeUpRepository, str, list[str]]:
+    """Real etcd, behind a launcher that has the election time compiled in."""
+    made = MadeUpRepository(folder, like=PACKS / "etcd", files={"launch.c": LAUNCHER})
+    binaries = 'binaries:\n  launch: {path: launch, build: [cc, -o, launch, launch.c]}\ncommand:\n  - "${binary.launch}"\n'
+    made.edit("Start etcd by a launcher", "etcd.yaml", "command:\n", binaries)
+    made.edit("The launcher has the election time", "etcd.yaml", "  - --election-timeout=1000\n", "")
+    made.harmless(3)
+    culprit = made.edit("Fewer elections on slow links", "launch.c", '"1000"', '"5000"')
+    made.harmless(4)
+    return made, culprit, ["leader-killed", f"--var=etcd={shutil.which('etcd')}"]
+
+
+def stand_in(folder: Path) -> tuple[MadeUpRepository, str, list[str]]:
+    """The stand-in of MeshKit, a script, takes over from others when they last saw a node."""
+    made, node = MadeUpRepository(folder, like=PACKS / "meshkit"), "meshkit_stand_in.py"
+    old = 'command: ["${var.python}", "${environment.dir}/meshkit_stand_in.py"]'
+    new = f'binaries:\n  node: {{path: {node}, native: any}}\ncommand: ["${{binary.node}}"]'
+    (folder / node).chmod(0o755)
+    made.edit("A node is a program", node, '"""A stand-in', f'#!{sys.executable}\n"""A stand-in')
+    made.edit("Deploy it as one", "stand-in.yaml", old, new)
+    made.edit("A shorter watch", "chaos-scenarios.yaml", "wait: 2m", "wait: 30s")
+    made.git("tag", "--force", "good")
+    for number in range(8):
+        if number == 5:
+            culprit = made.edit("Believe what others saw", node, '"stale-last-seen" in self.faults', "True")
+        else:
+            made.edit(f"Note {number}", node, "\nSCOPE =", f"\n# note {number}\nSCOPE =")
+    return made, culprit, ["quiet"]
+
+
+def smallest(folder: Path) -> tuple[MadeUpRepository, str, list[str]]:
+    """The documents lie outside the repository, which ``--source`` names."""
+    made = MadeUpRepository(folder)
+    culprit = made.commit("Wait longer", silence(1400))
+    shutil.copy(folder / "chaos-scenarios.yaml", folder.parent)
+    environment = (folder / "mesh.yaml").read_text().replace("path: mesh,", f"path: {folder.name}/mesh, folder: {folder.name},")
+    (folder.parent / "mesh.yaml").write_text(environment)
+    return made, culprit, ["--file", "../chaos-scenarios.yaml", "--source", ".", "--certainty", "70%"]
+
+
+MORE = [
+    *(flaky(percent, seed) for seed, percent in enumerate((100, 100, 100, 50, 50, 50, 20, 20))),
+    tangled,
+    two_steps,
+    etcd,
+    stand_in,
+]
+
+
+@pytest.mark.timeout(1800)
+@pytest.mark.parametrize("plant", [smallest, *(MORE if os.environ.get("MESHKIT_CHAOS_BISECTIONS") == "all" else [])])
+def test_the_planted_commit_is_found(plant: Any, tmp_path: Path) -> None:
+    """With its author's name as git has it, and a command that shows it again."""
+    repository, culprit, words = plant(tmp_path / "mesh")
+    result = repository.result(*BISECT, *words)
+    assert suspects(result) == ("found", [culprit])
+    assert repository.git("log", "-1", "--format=%an", culprit) in result["sentence"]
+    assert plant is not two_steps or "Wait longer" in [commit["subject"] for commit in result["steps"]]
+    again = repository.result(*shlex.split(result["command"])[1:], "--runs", "1", code=2)
+    assert (again["base"]["id"], again["head"]["id"]) == (repository.git("rev-parse", f"{culprit}^"), culprit)
+    assert_nothing_is_left(repository)

@@ -1,0 +1,72 @@
+"""Which range, objective and moments a search takes from history."""
+
+from __future__ import annotations
+
+import pytest
+
+from meshkit_chaos.bisect.failure_history import RecordedFailure, find_recorded_failures
+from meshkit_chaos.bisect.trials import InjectionPoint
+from meshkit_chaos.history.data_model import PastObjective, PastRun, PastScenario
+from meshkit_chaos.history.in_memory import MemoryHistory
+
+VERDICTS = {".": "pass", "x": "fail", "?": "invalid"}
+
+
+def night(number: int, sign: str, commit: str, branch: str) -> PastScenario:
+    common = {"verdict": VERDICTS[sign], "environment": "clean", "environment_class": "lab"}
+    run = PastRun(
+        run=f"run-{number}",
+        number=1,
+        outcome="completed",
+        started=number,
+        ended=number,
+        plan_digest="plan",
+        journal_digest="",
+        seed=number,
+        tool="1",
+        moment=number * 10,
+        spread=10**10,
+        objectives=(PastObjective(name="leader", verdict=VERDICTS[sign], sentence=""),),
+        **common,
+    )
+    subject = {"commit": commit, "branch": branch}
+    return PastScenario(
+        invocation=str(number), scenario="killed", title="", sentence="", at=number, subject=subject, runs=(run,), **common
+    )
+
+
+def after(signs: str, *, commits: str = "", branches: str = "") -> RecordedFailure:
+    """A sign for each night, oldest first. Its commit is its number unless ``commits`` has a letter for it."""
+    nights = [night(at, sign, commits[at : at + 1] or str(at), branches[at : at + 1]) for at, sign in enumerate(signs)]
+    return find_recorded_failures(MemoryHistory(scenarios=nights), scenarios=["killed"], environment_class="lab", branch=None)[
+        0
+    ]
+
+
+@pytest.mark.parametrize(
+    ("signs", "expected"),
+    [
+        ("..x", ("1", "2", True)),
+        ("..?x", ("1", "3", True)),
+        ("..xx", ("1", "2", False)),
+        (".x.", ("0", "1", False)),
+        ("xx", ("", "0", False)),
+    ],
+)
+def test_the_range_is_from_the_last_pass_to_the_first_failure(signs: str, expected: tuple[str, str, bool]) -> None:
+    """Only the first failure is new."""
+    found = after(signs)
+    assert (found.good, found.bad, found.first) == expected
+
+
+def test_a_lasting_change_counts_for_more_than_a_lucky_pass() -> None:
+    """As on the scenario's page. The moments are those of failures."""
+    found = after("." * 30 + "xxxxxx.xxxxx.x")
+    assert int(found.good) <= 29 < int(found.bad) < 36
+    assert (found.objective, found.aims[0]) == ("leader", InjectionPoint(seed=int(found.bad), moment=int(found.bad) * 10))
+
+
+def test_a_commit_that_also_failed_is_not_good_and_neither_is_one_of_another_branch() -> None:
+    """The search begins before them."""
+    assert after("...x", commits="abcc").good == "b"
+    assert after("...x", branches="mmfm").good == "1"

@@ -1,0 +1,155 @@
+"""A storm: many pipelines at once report failures of a few causes, into one history, and all of them send.
+
+``python pipeline_storm.py LOCATION ARTIFACTS ROUTES THREADS OUT...`` is a process of pipelines: each is the whole command
+``notify send``, with a connection of its own. ``unleash`` starts such processes, and says what it all took.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import os
+import random
+import subprocess
+import sys
+import time
+from collections import Counter
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import dataclass
+from pathlib import Path
+
+import sqlalchemy as sa
+
+from meshkit_chaos.cli import collect_rarely
+from meshkit_chaos.cli.app import cli
+from meshkit_chaos.clock import SystemClock
+from meshkit_chaos.history.database import database_ns
+from meshkit_chaos.history.index_tables import outbox as table
+from meshkit_chaos.history.locations import open_history_at
+from meshkit_chaos.notify.outbox import Outbox, OutboxRow
+
+CAUSES = ("election", "rebalance", "replication", "gossip", "shards")
+SECOND = 10**9
+TOKENS = {"TRACKER_TOKEN": "ghp_verysecrettoken", "CHAT_TOKEN": "xoxb-1-secret"}
+ROUTES = """
+version: 1
+project: mesh
+channels:
+  - id: tickets
+    github: {{repository: acme/mesh, token: {{env: TRACKER_TOKEN}}, api: "{tracker}", lag: 5s}}
+  - id: chat
+    slack: {{channel: C0123456789, token: {{env: CHAT_TOKEN}}, api: "{chat}/api"}}
+routes:
+  - {{id: causes, to: [tickets, chat], occasions: [first-failure, still-failing, changed, recovered]}}
+"""
+
+
+@dataclass(frozen=True)
+class Storm:
+    """``ends``: after how many seconds each pipeline was done, in order; ``last_s``: the last first failure was delivered.
+
+    ``spent``: sums of ``statements``, and of the statements, seconds and processor seconds while the outbox was locked.
+    """
+
+    ends: list[float]
+    spent: Counter[str]
+    last_s: float
+    entries: tuple[OutboxRow, ...]
+
+    def count(self, channel: str, occasion: str, state: str) -> int:
+        keys = Counter((one.delivery.action.channel, one.delivery.action.occasion, one.delivery.state) for one in self.entries)
+        return keys[channel, occasion, state]
+
+    def most_waiting(self, channel: str) -> int:
+        """How many rows wait in the thread in which most do."""
+        waiting = [one.delivery.action for one in self.entries if one.delivery.state == "pending"]
+        return max(Counter(one.thread for one in waiting if one.channel == channel).values(), default=0)
+
+
+def prepare(folder: Path, count: int, *, ballast: int = 0) -> list[Path]:
+    """Results of so many pipelines: each ran one scenario, and it failed. ``ballast``: bytes of evidence more."""
+    from history_builder import evidence_of, variant, written  # noqa: PLC0415  # pipelines do not need it
+    from virtual_runs import document, scenario_text  # noqa: PLC0415  # as above
+
+    text = scenario_text(objectives="[{converge: one-leader, within: 500ms}]")
+    whole = [evidence_of(document(text.replace("id: leader-killed", f"id: {cause}"))) for cause in CAUSES]
+    if ballast:  # a block of samples that nobody judges; like real ones, it is compressed already
+        block = random.Random(0).randbytes(ballast)
+        whole = [{**one, f"runs/{cause}/001/samples/{'0' * 32}": block} for one, cause in zip(whole, CAUSES, strict=True)]
+    return [
+        written(variant(whole[number % len(whole)], number, subject=str(number)), folder / f"{number:04d}")
+        for number in range(count)
+    ]
+
+
+def unleash(location: str, folder: Path, outs: list[Path], *, processes: int, threads: int, artifacts: str = "") -> Storm:
+    """Let all of them go at once, and wait for the last."""
+    artifacts = artifacts or str(folder / "artifacts")
+    arguments = [sys.executable, __file__, location, artifacts, str(folder / "routes.yaml"), str(threads)]
+    variables = {**os.environ, **TOKENS, "TMPDIR": str(folder)}
+    begun = time.time_ns()
+    with (folder / "said").open("ab") as said:
+        shares = [[*arguments, *map(str, outs[number::processes])] for number in range(processes)]
+        started = [subprocess.Popen(share, env=variables, cwd=folder, stdout=subprocess.PIPE, stderr=said) for share in shares]
+    printed = [process.communicate(timeout=3600)[0] for process in started]
+    assert not any(process.returncode for process in started), (folder / "said").read_text()[-4000:]
+    reports = [json.loads(text) for text in printed]
+    with open_history_at(location, SystemClock(), artifacts=artifacts) as history:
+        entries = Outbox(history.database).entries()
+    last = max(one.delivery.settled_at or 0 for one in entries if one.delivery.action.occasion == "first-failure")
+    return Storm(
+        ends=sorted((end - begun) / SECOND for report in reports for end in report["ends"]),
+        spent=sum((Counter(report["spent"]) for report in reports), Counter()),
+        last_s=(last - begun) / SECOND,
+        entries=entries,
+    )
+
+
+@contextlib.contextmanager
+def digests_due(location: str, folder: Path) -> Iterator[None]:
+    """What waits for the end of the week is due now; afterwards, what is there is sent."""
+    with open_history_at(location, SystemClock(), artifacts=str(folder / "artifacts")) as history:
+        with history.database.writing() as connection:
+            due = database_ns(connection)
+            connection.execute(sa.update(table).where(table.c.state == "pending").values(not_before=due))
+        notify(location, str(folder / "artifacts"), str(folder / "routes.yaml"), "flush")
+        yield
+
+
+def notify(location: str, artifacts: str, routes: str, *words: str) -> int:
+    """One pipeline; gives when it ended."""
+    places = ["--history", location, "--artifacts", artifacts, "--routes", routes]
+    assert cli.main(["notify", *words, *places], standalone_mode=False) == 0
+    return time.time_ns()
+
+
+def metered() -> Counter[str]:
+    """What all connections of this process spend from now on."""
+    spent: Counter[str] = Counter()
+
+    @sa.event.listens_for(sa.Engine, "after_cursor_execute", named=True)
+    def executed(conn: sa.Connection, statement: str, parameters: object, **_: object) -> None:
+        spent.update(statements=1, locked_statements=int("locked" in conn.info))
+        if "pg_advisory" in statement and "outbox" in str(parameters):
+            conn.info["locked"] = time.monotonic(), time.thread_time()
+
+    @sa.event.listens_for(sa.Pool, "checkin")
+    def ended(_: object, record: sa.pool.ConnectionPoolEntry) -> None:
+        if since := record.info.pop("locked", None):
+            spent.update(locked_s=time.monotonic() - since[0], locked_processor_s=time.thread_time() - since[1])
+
+    return spent
+
+
+def main(location: str, artifacts: str, routes: str, threads: str, *outs: str) -> None:
+    collect_rarely()
+    spent = metered()
+    first = notify(location, artifacts, routes, "send", outs[0])  # it imports what all need
+    with ThreadPoolExecutor(int(threads)) as crowd:
+        ends = list(crowd.map(lambda out: notify(location, artifacts, routes, "send", out), outs[1:]))
+    json.dump({"ends": [first, *ends], "spent": spent}, sys.stdout)
+
+
+if __name__ == "__main__":
+    main(*sys.argv[1:])

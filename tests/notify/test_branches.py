@@ -1,0 +1,422 @@
+"""Causes on several branches: each is told of its own, ended by its own passes, and what earlier versions told goes on."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+import pytest
+from msgspec import json, structs
+from notify_worlds import DAY, START, Shown, World, occasions, result, routes
+
+from meshkit_chaos.history.data_model import RunContext
+from meshkit_chaos.json_codec import decode, encode
+from meshkit_chaos.notify.cause_history import is_same_build
+from meshkit_chaos.notify.delivery_types import NotifyAction
+
+NIGHTLY = "nightly: {trigger: nightly}"
+FAILS = Shown("leader-killed", "fail")
+PASSES = Shown("leader-killed")
+
+
+def night(world: World, day: float, *shown: Shown, branch: str = "main", **subject: str) -> tuple[NotifyAction, ...]:
+    return world.night(day, *shown, branch=branch, trigger="nightly", **subject)
+
+
+@pytest.mark.parametrize("more", ["", NIGHTLY])
+def test_another_branch_neither_ends_nor_hides_a_cause(more: str, golden) -> None:
+    """Three passes of a release leave the ticket of main open; a backport that starts to fail is told, with its branch."""
+    world = World(routes(more=more))
+    night(world, 0, FAILS)
+    for day in range(1, 4):
+        assert "recovered" not in occasions(night(world, day, PASSES, branch="release/1.1"), "issues")
+        night(world, day + 0.1, FAILS)
+    told = night(world, 5, FAILS, branch="release/1.1")
+    assert occasions(told, "issues") == ["first-failure"]
+    assert told[0].message.title == golden
+    assert len({one.thread for one in world.sent("issues", "first-failure")}) == 2
+    for day in range(6, 9):
+        told = night(world, day, PASSES)
+    assert occasions(told, "issues") == ["recovered"]
+    assert told[0].thread == world.sent("issues", "first-failure")[0].thread
+
+
+def test_a_branch_that_is_not_tested_keeps_its_ticket() -> None:
+    """Silence is no evidence: weeks without a run on a broken branch end nothing, whatever passes elsewhere."""
+    world = World(routes(more=NIGHTLY))
+    night(world, 0, FAILS, branch="release/1.1")
+    for day in range(1, 30):
+        assert "recovered" not in occasions(night(world, day, PASSES), "issues")
+    for day in range(30, 33):
+        told = night(world, day, PASSES, branch="release/1.1")
+    assert occasions(told, "issues") == ["recovered"]
+
+
+def test_pull_requests_tell_nothing_that_is_known_of_main() -> None:
+    """Where nightlies are known, other branches share one course: what main shows is no news there, and nightlies end it."""
+    world = World(routes(more=NIGHTLY))
+    night(world, 0, PASSES)
+    assert occasions(world.night(0.1, FAILS, branch="change-1")) == ["first-failure"]
+    assert occasions(world.night(0.2, FAILS, branch="change-2")) == ["still-failing"]
+    assert occasions(night(world, 1, FAILS))[0] == "first-failure", "main is broken, too: that is another matter"
+    other = Shown("shard-lost", "fail", module="shards")
+    night(world, 2, other, FAILS)
+    assert world.night(2.1, other, branch="change-3") == ()
+    for day in range(3, 6):
+        told = night(world, day, PASSES, Shown("shard-lost", module="shards"))
+    assert occasions(told, "issues") == ["recovered"] * 3
+
+
+def test_pull_requests_share_a_cause_where_nothing_tells_a_nightly() -> None:
+    """One message for all of them. It is over when the ones that showed it pass, and not because others do."""
+    world = World(routes())
+    assert occasions(world.night(0, FAILS, branch="change-1"))[0] == "first-failure"
+    for number in range(2, 9):
+        assert "first-failure" not in occasions(world.night(number / 100, FAILS, branch=f"change-{number}"))
+    for day in range(1, 4):
+        for number in range(1, 8):
+            assert "recovered" not in occasions(world.night(day + number / 100, PASSES, branch=f"change-{number}"))
+        assert "recovered" not in occasions(world.night(day + 0.2, PASSES))
+    assert "recovered" in occasions(world.night(4, PASSES, branch="change-8"))
+
+
+def test_branches_that_are_gone_keep_no_cause_open() -> None:
+    """A pull request that failed and was given up: a week later the passes of the others end it."""
+    world = World(routes())
+    world.night(0, FAILS, branch="change-1")
+    assert "recovered" not in [name for day in range(1, 7) for name in occasions(world.night(day, PASSES))]
+    assert "recovered" in occasions(world.night(7.5, PASSES))
+
+
+def as_before(action: NotifyAction) -> NotifyAction:
+    """An action as the outbox of the version before holds it."""
+    held = json.decode(encode(action))
+    del held["branch"]
+    return decode(json.encode(held), NotifyAction)
+
+
+@pytest.mark.parametrize("branch", ["main", "release/1.1", ""])
+def test_an_open_ticket_of_the_version_before_goes_on(branch: str) -> None:
+    """It stays the one of the branch that its first message names, and of the default one where it names none."""
+    world = World(routes(more=NIGHTLY))
+    night(world, 0, FAILS, branch=branch)
+    (ticket,) = world.sent("issues")
+    world.told = [structs.replace(one, action=as_before(one.action)) for one in world.told]
+    other = "main" if branch == "release/1.1" else "release/1.1"
+    assert occasions(night(world, 1, FAILS, branch=other), "issues") == ["first-failure"]
+    assert len({one.thread for one in world.sent("issues")}) == 2
+    mine = branch or "main"
+    (again,) = [one for one in night(world, 2, FAILS, branch=mine) if one.channel == "issues"]
+    assert (again.occasion, again.thread, again.message.cause) == ("still-failing", ticket.thread, ticket.message.cause)
+    for day in range(3, 6):
+        told = night(world, day, PASSES, branch=mine)
+    assert [(one.occasion, one.thread) for one in told if one.channel == "issues"] == [("recovered", ticket.thread)]
+
+
+def test_a_renamed_scenario_keeps_its_ticket() -> None:
+    """Under its new name it goes on in the same thread, twice renamed too; the passes that end it may be of both names."""
+    world = World()
+    (ticket,) = [one for one in night(world, 0, FAILS) if one.channel == "issues"]
+    second = Shown("leader-lost", "fail", was="leader-killed")
+    (again,) = [one for one in night(world, 1, second) if one.channel == "issues"]
+    assert (again.occasion, again.thread, again.message.cause) == ("still-failing", ticket.thread, ticket.message.cause)
+    assert "leader-lost" in again.message.title
+    night(world, 2, Shown("leader-lost", was="leader-killed"))
+    third = Shown("leader-gone", was="leader-lost")
+    night(world, 3, third)
+    (ended,) = [one for one in night(world, 4, third) if one.channel == "issues"]
+    assert (ended.occasion, ended.thread) == ("recovered", ticket.thread)
+
+
+@pytest.mark.parametrize(
+    ("nights", "passed_again"),
+    [
+        ([FAILS, Shown("leader-lost", was="leader-killed")], True),
+        ([FAILS, Shown("leader-lost", "fail", was="leader-killed"), Shown("leader-gone", was="leader-lost")], True),
+        ([PASSES, Shown("leader-lost", was="leader-killed")], False),
+        ([FAILS, Shown("leader-lost")], False),
+    ],
+)
+def test_the_summary_compares_a_renamed_scenario_with_its_previous_night(nights, passed_again) -> None:
+    """The summary has a section only if the scenario failed the night before, under whichever id."""
+    world = World(routes(routes="[{id: all, to: [chat], occasions: [summary]}]"))
+    for day, shown in enumerate(nights):
+        night(world, day, shown)
+    assert bool(world.told[-1].action.message.sections) == passed_again
+
+
+@pytest.mark.parametrize("second", [FAILS, PASSES])
+@pytest.mark.parametrize("first", [FAILS, PASSES])
+def test_a_rename_during_a_night_does_not_change_the_count(first, second) -> None:
+    """The summary's title is the one that the same two runs give without a rename."""
+    titles = set()
+    for shown in (second, Shown("leader-lost", second.verdict, was="leader-killed")):
+        world = World(routes(routes="[{id: all, to: [chat], occasions: [summary]}]"))
+        night(world, 0, first)
+        titles.add(night(world, 0.01, shown)[-1].message.title)
+    assert len(titles) == 1
+
+
+@pytest.mark.parametrize("earlier", [(), (FAILS, PASSES), (FAILS, PASSES, PASSES), (FAILS, PASSES, FAILS, PASSES)])
+def test_an_old_failure_of_main_does_not_explain_that_of_a_pull_request(earlier) -> None:
+    """Main had recovered before the pull request failed, so its next passes do not end the cause."""
+    world = World(routes("{close_after: 1}", more=NIGHTLY))
+    for day, shown in enumerate(earlier):
+        night(world, day, shown)
+    assert "first-failure" in occasions(world.night(4.5, FAILS, branch="pr"), "chat")
+    assert "recovered" not in occasions(night(world, 5, PASSES), "chat")
+
+
+@pytest.mark.parametrize(("branch", "labelled"), [("main", False), ("release/2.0", True), ("fix-leases", True)])
+def test_a_last_good_result_of_another_branch_is_labelled(branch, labelled) -> None:
+    """The first result of a branch is compared with the nightly runs, whose commits may not be its ancestors."""
+    world = World(routes(more=NIGHTLY))
+    night(world, 0, PASSES)
+    first = next(one for one in world.night(1, FAILS, branch=branch) if one.occasion == "first-failure")
+    facts = {fact.label: fact.value for fact in first.message.facts}
+    assert ("main" in facts["last good"], branch in facts["first bad"]) == (labelled, False)
+
+
+def test_a_pass_of_the_build_that_failed_is_told_as_that(golden) -> None:
+    """Nothing was repaired: the night says so beside the failure, the next night beside the pass, and the end of the cause."""
+    world = World(routes("{close_after: 2}"))
+    world.night(0, FAILS, commit="c0ffee")
+    summary = world.night(0.1, PASSES, commit="c0ffee")[-1].message
+    assert summary.sections[0].points[0].text == golden
+    ended, summary_ = (one.message for one in world.night(1, PASSES, commit="c0ffee") if one.channel == "chat")
+    assert ended.lead == golden
+    assert [(one.text, one.tone) for one in summary_.sections[0].points] == [
+        ("leader-killed: the same build as in the previous nightly run", "unsure")
+    ]
+
+
+@pytest.mark.parametrize(
+    ("commit", "settings", "digest", "same"),
+    [
+        ("c0ffee0", "s", "aaa", True),
+        ("f1xed00", "s", "aaa", False),
+        ("c0ffee0", "t", "aaa", False),
+        ("c0ffee0", "s", "bbb", False),
+    ],
+    ids=["a rerun", "a commit that may fix a configuration file", "another environment file", "another binary"],
+)
+def test_a_fix_of_the_configuration_is_not_flakiness(commit, settings, digest, same) -> None:
+    """The members run a third-party server, which the environment does not declare as a binary of the build."""
+
+    def tested(shown, commit, settings, digest):
+        one = result(shown, invocation=shown.verdict, at=START, subject={"commit": commit})
+        runs = tuple(structs.replace(run, binaries={"node-1": digest}) for run in one.runs)
+        return structs.replace(one, runs=runs, context=RunContext(settings=settings))
+
+    assert is_same_build(tested(FAILS, "c0ffee0", "s", "aaa"), tested(PASSES, commit, settings, digest)) == same
+
+
+BREACHES = (
+    ("main", "leader-killed", 10, 24),
+    ("release/1.1", "leader-killed", 12, 50),
+    ("main", "shard-lost", 48, 60),
+    ("release/1.2", "shard-lost", 50, 55),
+    ("main", "leader-killed", 80, 84),
+)
+"""Branch, scenario, first and last broken night."""
+BEGINS = {"main": 0, "release/1.1": 0, "release/1.2": 45}
+SILENT = {("release/1.1", day) for day in range(30, 41)}
+RENAMED = 54
+"""From this night on main calls *shard-lost* *shard-gone*."""
+SETTING = range(80, 85)
+"""In these nights main runs with another variable, and that is what breaks it."""
+COMPARED = "links: {compare: 'https://forge/{first}...{last}'}"
+
+
+def quarter(world: World) -> Iterator[tuple[int, str, tuple[NotifyAction, ...]]]:
+    """Ninety nights of three branches: a backport, a branch that is not tested for a while, a rename, and flaps."""
+    for day in range(90):
+        for number, (branch, begins) in enumerate(BEGINS.items()):
+            if day < begins or (branch, day) in SILENT:
+                continue
+            broken = {name for where, name, first, last in BREACHES if where == branch and first <= day <= last}
+            shown = []
+            for name, module in (("leader-killed", "leadership"), ("shard-lost", "shards")):
+                new = name == "shard-lost" and branch == "main" and day >= RENAMED
+                called, was = ("shard-gone", "shard-lost") if new else (name, "")
+                plan = "other" if branch == "main" and day in SETTING else "p"
+                shown.append(Shown(called, "fail" if name in broken else "pass", module=module, was=was, plan=plan))
+            yield day, branch, night(world, day + number / 24, *shown, branch=branch)
+
+
+def blames_commits(action: NotifyAction) -> bool:
+    """Whether a message leads to what lies between two commits; else it says what changed beside them."""
+    linked = any(link.text == "what changed" for link in action.message.links)
+    named = [fact.value for fact in action.message.facts if fact.label == "changed since"]
+    assert named == ([] if linked else ["the scenario, its environment or a variable"])
+    return linked
+
+
+def test_a_quarter_of_three_branches() -> None:
+    """Each breach is told once, to those who look after its branch; no ticket is closed while its branch is broken, and no
+    commit is blamed where a setting changed.
+    """
+    channels = """
+  - {id: main, slack: {channel: C1, token: {env: A}}}
+  - {id: releases, slack: {channel: C2, token: {env: A}}}
+  - {id: issues, github: {repository: mesh/meshkit, token: {env: B}}}
+"""
+    taken = """
+  - {id: main, to: [main], subject: {branch: main}}
+  - {id: releases, to: [releases], subject: {branch: "release/*"}}
+  - {id: tickets, to: [issues]}"""
+    world = World(routes(channels=channels, routes=taken, more=f"{NIGHTLY}\n{COMPARED}"))
+    begun: list[tuple[str, str, int]] = []
+    ended: list[tuple[str, str, int]] = []
+    tickets: dict[str, tuple[str, str]] = {}
+    for day, branch, actions in quarter(world):
+        for one in actions:
+            name = one.causes[0].scenario.replace("shard-gone", "shard-lost") if one.causes else ""
+            if one.occasion == "first-failure":
+                assert one.channel in ("issues", "main" if branch == "main" else "releases")
+                assert blames_commits(one) == (branch != "main" or day not in SETTING)
+                begun += [(branch, name, day)] if one.channel != "issues" else []
+                tickets |= {one.thread: (branch, name)} if one.channel == "issues" else {}
+            elif one.occasion == "recovered" and one.channel == "issues":
+                assert tickets[one.thread] == (branch, name)
+                ended.append((branch, name, day))
+    assert sorted(begun) == sorted((branch, name, first) for branch, name, first, _ in BREACHES)
+    assert sorted(ended) == sorted((branch, name, last + 3) for branch, name, _, last in BREACHES)
+    assert len(tickets) == 4, "what main broke again is the ticket that it had"
+    assert world.count == 90 + 90 - len(SILENT) + 45
+    assert max(one.at for one in world.sent()) >= START + 89 * DAY
+
+
+def test_a_summary_names_its_branch_in_the_title():
+    """Except the default branch."""
+    world = World(routes(routes="[{id: all, to: [chat], occasions: [summary]}]"))
+    (of_main,), (of_release,) = world.night(0, PASSES), world.night(0.1, PASSES, branch="release/1.1")
+    assert " on " not in of_main.message.title
+    assert " on release/1.1: " in of_release.message.title
+
+
+@pytest.mark.parametrize("more", ["", NIGHTLY])
+def test_passes_of_main_do_not_end_the_cause_of_a_tag(more):
+    """Main never had the defect. The next tag that passes ends it."""
+    world = World(routes(more=more))
+    world.night(0, FAILS, branch="", tag="v1.0.1")
+    for day in range(1, 12):
+        assert "recovered" not in occasions(night(world, day, PASSES), "issues")
+    assert occasions(world.night(12, PASSES, branch="", tag="v1.0.2"), "issues") == ["recovered"]
+
+
+def test_passes_of_main_do_not_end_the_cause_of_a_pull_request_that_still_fails():
+    """After a week without a run, the pull request counts as closed."""
+    world = World(routes(more=NIGHTLY))
+    world.night(0.5, FAILS, branch="change-1")
+    assert [day for day in range(1, 10) if "recovered" in occasions(night(world, day, PASSES), "issues")] == [8]
+
+
+def test_passes_of_an_older_commit_do_not_end_a_cause():
+    """Somebody bisects with the nightly pipeline."""
+    world = World(routes(more=NIGHTLY))
+    night(world, 0, PASSES, commit="good")
+    night(world, 1, FAILS, commit="bad")
+    for hour in range(1, 5):
+        assert "recovered" not in occasions(night(world, 1 + hour / 24, PASSES, commit="good"), "issues")
+    assert [day for day in range(2, 6) if "recovered" in occasions(night(world, day, PASSES, commit="fix"), "issues")] == [4]
+
+
+@pytest.mark.parametrize("while_renamed", ["fail", "pass"])
+def test_a_ticket_is_closed_after_was_is_removed(while_renamed):
+    """The next failure is a first failure again."""
+    world = World(routes(more=NIGHTLY))
+    night(world, 0, FAILS)
+    night(world, 1, Shown("new", while_renamed, was="leader-killed"))
+    for day in range(2, 6):
+        night(world, day, Shown("new"))
+    assert len(world.sent("issues", "recovered")) == 1
+    assert occasions(night(world, 6, Shown("new", "fail")), "issues") == ["first-failure"]
+
+
+def test_an_id_that_is_used_again_is_no_longer_a_former_id():
+    """The new scenario of that id runs in another shard, and keeps failing."""
+    world = World(routes(more=NIGHTLY))
+    night(world, 0, Shown("new", was="leader-killed"))
+    for day in range(1, 6):
+        night(world, day, FAILS)
+        assert occasions(night(world, day + 0.01, Shown("new")), "issues") == []
+
+
+@pytest.mark.parametrize("more", ["", NIGHTLY])
+def test_each_tag_that_fails_is_reported_once(more):
+    """A pull request failed in the same way first. All share one ticket."""
+    world = World(routes(more=more))
+    world.night(0, FAILS, branch="change-1")
+    tags = [world.night(day, FAILS, branch="", tag=tag) for day, tag in enumerate(("v1", "v1", "v2"), 1)]
+    assert ["first-failure" in occasions(one) for one in tags] == [True, False, True]
+    assert len({one.thread for one in world.sent("issues", "first-failure")}) == 1
+
+
+def test_a_scenario_of_a_storm_that_fails_again_is_reported_at_once():
+    """The ticket stayed open, because another scenario of the storm was deleted."""
+    world = World(routes(more=NIGHTLY, rules="{storm_at: 3}"))
+    night(world, 0, *(Shown(name, "fail") for name in "abc"))
+    for day in range(1, 5):
+        night(world, day, Shown("a"), Shown("b"))
+    again = [night(world, day, Shown("a", "fail"), Shown("b")) for day in (5, 6)]
+    assert [[(one.occasion, one.loud) for one in sent if one.channel == "issues"] for sent in again] == [
+        [("changed", True)],
+        [("still-failing", False)],
+    ]
+
+
+@pytest.mark.parametrize(
+    ("failing", "passing"),
+    [("main", ("release/1.0", "release/1.1")), ("main", ("release/1.0",) * 3), ("release/1.0", ("main",) * 3)],
+)
+def test_the_cause_of_a_merged_pull_request_stays_open_while_its_target_branch_fails(failing, passing):
+    """The branches that pass never had the change."""
+    world = World(routes(more=NIGHTLY))
+    world.night(0.5, FAILS, branch="change-1")
+    night(world, 1, FAILS, branch=failing)
+    for number, branch in enumerate(passing * 2):
+        assert "recovered" not in occasions(night(world, 1.1 + number / 2, PASSES, branch=branch), "issues")
+
+
+def test_passes_of_release_branches_do_not_count_for_the_cause_of_a_pull_request():
+    """One pass of main is not enough, however often a release branch passes."""
+    world = World(routes(more=NIGHTLY))
+    world.night(0.5, FAILS, branch="change-1")
+    night(world, 1, FAILS)
+    night(world, 2, PASSES)
+    for day in range(3, 7):
+        assert "recovered" not in occasions(night(world, day, PASSES, branch="release/1.0"), "issues")
+    night(world, 7, PASSES)
+    assert occasions(night(world, 8, PASSES), "issues") == ["recovered"] * 2
+
+
+@pytest.mark.parametrize("main_has_nightlies", [False, True])
+@pytest.mark.parametrize("release", ["release/1", "release-2.0"])
+def test_a_release_branch_that_recovers_does_not_end_the_cause_of_a_pull_request(main_has_nightlies, release):
+    """The pull request's newest run still fails."""
+    world = World(routes(more=NIGHTLY))
+    world.night(0.5, FAILS, branch="change-1")
+    night(world, 1, FAILS, branch=release)
+    recovered = []
+    for day in range(2, 6):
+        for branch in (release, *["main"] * main_has_nightlies):
+            recovered += (branch for one in occasions(night(world, day, PASSES, branch=branch), "issues") if one == "recovered")
+    assert recovered == [release]
+
+
+@pytest.mark.parametrize(
+    ("runs", "expected"),
+    [
+        ((("bad", FAILS), ("fix", PASSES), ("fix", PASSES), ("fix", PASSES), ("bad", FAILS)), []),
+        ((("bad", FAILS), ("a", PASSES), ("b", PASSES), ("c", PASSES), ("bad", FAILS), ("bad", FAILS)), []),
+        ((("bad", FAILS), ("fix", PASSES), ("fix", PASSES), ("fix", PASSES), ("fix", FAILS)), ["first-failure"]),
+        ((("bad", FAILS), ("bad", PASSES), ("bad", PASSES), ("bad", PASSES), ("bad", FAILS)), ["first-failure"]),
+        ((("old", PASSES), ("new", PASSES), ("old", FAILS)), ["first-failure"]),
+    ],
+)
+def test_the_known_failure_of_an_older_commit_is_not_reported_again(runs, expected):
+    """Someone runs that commit again to release it. Any other failure is news."""
+    world = World(routes(more=NIGHTLY))
+    for day, (commit, shown) in enumerate(runs):
+        actions = night(world, day, shown, commit=commit)
+    assert [one for one in occasions(actions, "chat") if one != "summary"] == expected

@@ -1,0 +1,272 @@
+"""Mail with OAuth 2, from the routes file to a real SMTP server and a token endpoint that check what they receive."""
+
+from __future__ import annotations
+
+import json
+import ssl
+from collections.abc import Iterator
+from dataclasses import dataclass
+from pathlib import Path
+from urllib.parse import quote_plus
+
+import pytest
+from chat_world import action, mail_settings, opened
+from command_lines import command
+from fake_token_endpoint import CLIENT_ID, CLIENT_SECRET, REFRESH_TOKEN, SCOPE, FakeTokenEndpoint
+from mail_server import Mailbox, OauthMailbox, mail_server
+from served import Fault, Faulty, certificates, served
+
+from meshkit_chaos.clock import ManualClock
+from meshkit_chaos.errors import CannotRun
+from meshkit_chaos.measure.loopback_server import HttpResponse
+from meshkit_chaos.measure.server_access import SourceSecrets
+from meshkit_chaos.notify.channels.sender_context import SenderContext
+from meshkit_chaos.notify.delivery_types import Delivered, Rejected, RetryLater, SendOutcome
+from meshkit_chaos.notify.routes_loader import load_routing
+from meshkit_chaos.notify.sender_protocol import Sender
+from meshkit_chaos.scenario.metric_sources import SecretRef
+
+READY_TOKEN = "ya29.a-token-from-an-earlier-step"
+VARIABLES = {"SECRET": CLIENT_SECRET, "REFRESH": REFRESH_TOKEN, "READY": READY_TOKEN, "WRONG": "a/wrong+value"}
+READY = {"access_token": {"env": "READY"}}
+CLIENT = {"token_url": "https://login.example/token", "client_id": CLIENT_ID, "client_secret": {"env": "SECRET"}}
+TEST = action("test")
+
+
+def routes(**keys: object) -> bytes:
+    email = {"sender": "Chaos <chaos@acme.example>", "to": ["team@acme.example"], "server": "localhost", **keys}
+    channels, all_routes = [{"id": "mail", "email": email}], [{"id": "all", "to": ["mail"]}]
+    return json.dumps({"version": 1, "project": "mesh", "channels": channels, "routes": all_routes}).encode()
+
+
+@dataclass
+class Provider:
+    """A mail server and its token endpoint."""
+
+    box: OauthMailbox
+    endpoint: FakeTokenEndpoint
+    faulty: Faulty
+    url: str
+    port: int
+    folder: Path
+    clock: ManualClock
+
+    def client(self, **changes: object) -> dict[str, object]:
+        return {**CLIENT, "token_url": f"{self.url}/token", "scope": SCOPE, **changes}
+
+    def routes(self, oauth2: object, **keys: object) -> bytes:
+        return routes(
+            **{"port": self.port, "tls": {"ca": str(self.folder / "ca.pem")}, "timeout": "20s", **keys}, oauth2=oauth2
+        )
+
+    def sender(self, oauth2: object, **keys: object) -> Sender:
+        loaded = load_routing(self.routes(oauth2, **keys), path="routes.yaml")
+        assert loaded.value is not None, loaded.problems
+        secrets = SourceSecrets(folder=self.folder, variables=VARIABLES)
+        return loaded.value.channel("mail").open(SenderContext(secrets=secrets, clock=self.clock, folder=self.folder))
+
+    def leaked(self, text: str) -> list[str]:
+        values = [*VARIABLES.values(), *(token[:40] for token in self.endpoint.issued)]
+        return [value for value in values if value in text or quote_plus(value) in text]
+
+
+@pytest.fixture(scope="module")
+def tls(tmp_path_factory: pytest.TempPathFactory) -> tuple[Path, ssl.SSLContext]:
+    folder = tmp_path_factory.mktemp("tls")
+    return folder, certificates(folder)
+
+
+@pytest.fixture
+def provider(tls: tuple[Path, ssl.SSLContext]) -> Iterator[Provider]:
+    box = OauthMailbox(tokens={READY_TOKEN})
+    endpoint = FakeTokenEndpoint(valid=box.tokens)
+    faulty = Faulty(endpoint)
+    with served(faulty, tls=tls[1]) as url, mail_server(box, tls[0], tls=tls[1]) as port:
+        yield Provider(box, endpoint, faulty, url, port, tls[0], ManualClock())
+
+
+@pytest.mark.parametrize("length", [40, 334, 335, 338, 2000])
+def test_client_credentials(length: int, provider: Provider) -> None:
+    """The sender's address logs in, whether or not the token fits into the AUTH command."""
+    provider.endpoint.token_length = length
+    sender = provider.sender(provider.client())
+    outcome = sender.send(TEST, ())
+    assert isinstance(outcome, Delivered), outcome
+    assert (provider.box.users, len(provider.box.mails)) == (["chaos@acme.example"], 1)
+    assert not provider.leaked(f"{outcome} {sender!r} {sender.render(TEST, ())}")
+
+
+def test_a_refresh_token(provider: Provider) -> None:
+    """With `refresh_token`, the refresh token grant is used, and no scope is needed."""
+    provider.endpoint.grant = "refresh_token"
+    client = {**CLIENT, "token_url": f"{provider.url}/token", "refresh_token": {"env": "REFRESH"}}
+    assert isinstance(provider.sender(client).send(TEST, ()), Delivered)
+    assert "scope" not in provider.faulty.requests[0].form
+
+
+def test_a_ready_token_and_another_user(provider: Provider) -> None:
+    """No token is requested, and `user` replaces the sender's address in the login."""
+    provider.box.account = "robot@acme.example"
+    sender = provider.sender(READY, user="robot@acme.example")
+    assert isinstance(sender.send(TEST, ()), Delivered)
+    assert not provider.faulty.requests
+    assert not provider.leaked(repr(sender))
+
+
+@pytest.mark.parametrize(("expires_in", "counts"), [(3599, [1, 1, 2]), ("3599", [1, 1, 2]), (30, [1, 2, 3]), (None, [1, 2, 3])])
+def test_a_token_is_reused_until_shortly_before_it_expires(expires_in: object, counts: list[int], provider: Provider) -> None:
+    """A token with an unknown or very short lifetime is used once."""
+    provider.endpoint.expires_in = expires_in
+    sender = provider.sender(provider.client())
+    for second, count in zip((0, 3000, 3550), counts, strict=True):
+        provider.clock.advance_to(second * 10**9)
+        assert isinstance(sender.send(TEST, ()), Delivered)
+        assert len(provider.endpoint.issued) == count
+
+
+def test_a_revoked_token_is_replaced_once(provider: Provider) -> None:
+    """A rejected cached token leads to a retry with a new one. A rejected new token is a permanent failure."""
+    sender = provider.sender(provider.client())
+    sender.send(TEST, ())
+    provider.box.tokens.clear()
+    assert [type(sender.send(TEST, ())) for _ in range(2)] == [RetryLater, Delivered]
+    provider.box.account = "somebody-else@acme.example"
+    assert [type(sender.send(TEST, ())) for _ in range(2)] == [RetryLater, Rejected]
+
+
+@pytest.mark.parametrize("challenges", [False, True], ids=["microsoft", "gmail"])
+def test_a_rejected_token(challenges: bool, provider: Provider) -> None:
+    """The error has the server's final reply, also if a challenge came first."""
+    provider.box.challenges = challenges
+    outcome = provider.sender({"access_token": {"env": "WRONG"}}).send(TEST, ())
+    assert isinstance(outcome, Rejected), outcome
+    assert ("535" in outcome.why, "expired" in outcome.hint, outcome.who) == (True, True, "operator")
+    assert not provider.box.mails
+
+
+@pytest.mark.parametrize(
+    ("reply", "expected"),
+    [
+        ("454 4.7.0 try again later", RetryLater),
+        ("250 fine", RetryLater),
+        ("535 bad token {token}", Rejected),
+        ("535 bad token {token:.60}...", Rejected),
+        ("501 cannot parse {encoded}", Rejected),
+        ("500 unknown command '{encoded:.100}'", Rejected),
+    ],
+)
+def test_a_failed_login_sends_no_mail_and_leaks_no_token(reply: str, expected: type[SendOutcome], provider: Provider) -> None:
+    """Only 235 is a login. The token is redacted, whether the server repeats it whole, in part or encoded."""
+    provider.box.replies["AUTH"] = [reply]
+    outcome = provider.sender(provider.client()).send(TEST, ())
+    assert isinstance(outcome, expected), outcome
+    assert ("[secret]" in outcome.why) == ("{" in reply)
+    assert not provider.leaked(str(outcome))
+    assert not provider.box.mails
+
+
+@pytest.mark.parametrize(
+    ("grant", "changes", "error", "hint"),
+    [
+        ("client_credentials", {"client_secret": {"env": "WRONG"}}, "invalid_client", "client_secret"),
+        ("client_credentials", {"scope": "SMTP.Send"}, "invalid_scope", ".default"),
+        ("refresh_token", {}, "unsupported_grant_type", "refresh_token"),
+        ("refresh_token", {"refresh_token": {"env": "WRONG"}}, "invalid_grant", "expired"),
+    ],
+)
+def test_rejected_credentials(grant: str, changes: dict[str, object], error: str, hint: str, provider: Provider) -> None:
+    """The error names the cause and the setting to check, without the secrets that the endpoint repeats."""
+    provider.endpoint.grant = grant
+    outcome = provider.sender(provider.client(**changes)).send(TEST, ())
+    assert isinstance(outcome, Rejected), outcome
+    assert (error in outcome.why, hint in outcome.hint) == (True, True)
+    assert not provider.leaked(str(outcome))
+
+
+@pytest.mark.parametrize(
+    ("fault", "expected"),
+    [
+        ("cut-after", RetryLater),
+        ("half", RetryLater),
+        (HttpResponse(status=500), RetryLater),
+        (HttpResponse(status=429, headers={"Retry-After": "30"}), RetryLater),
+        (HttpResponse.from_json({"error": "temporarily_unavailable"}, status=400), RetryLater),
+        (HttpResponse(body=b"<html><title>Sign in</title></html>"), RetryLater),
+        (HttpResponse.from_json({"id_token": "unknown-secret"}), RetryLater),
+        (HttpResponse.from_json({"access_token": ""}), RetryLater),
+        (HttpResponse.from_json({"access_token": "unknown-secret\r\nQUIT"}), RetryLater),
+        (HttpResponse.from_json({"access_token": "unknown-secret", "token_type": "DPoP"}), Rejected),
+        (HttpResponse.from_json({"error": "invalid_client"}), Rejected),
+        (HttpResponse(status=400, body=b"Bad Request"), Rejected),
+        (HttpResponse(status=302, headers={"Location": "/elsewhere"}), Rejected),
+        (HttpResponse(status=404), Rejected),
+    ],
+    ids=str,
+)
+def test_a_token_request_that_fails(fault: Fault, expected: type[SendOutcome], provider: Provider) -> None:
+    """No mail was sent, so the outcome is never unknown. The next attempt requests a token again."""
+    provider.faulty.faults.append(fault)
+    sender = provider.sender(provider.client())
+    outcome = sender.send(TEST, ())
+    assert isinstance(outcome, expected), outcome
+    assert provider.url in outcome.why
+    assert not [text for text in ("unknown-secret", "may have") if text in outcome.why]
+    assert not provider.leaked(str(outcome))
+    assert isinstance(sender.send(TEST, ()), Delivered)
+
+
+def test_a_server_without_xoauth2(provider: Provider, tls: tuple[Path, ssl.SSLContext]) -> None:
+    """The error names the missing mechanism."""
+    with mail_server(Mailbox(), tls[0], tls=tls[1]) as port:
+        outcome = provider.sender(READY, port=port).send(TEST, ())
+    assert isinstance(outcome, Rejected), outcome
+    assert "XOAUTH2" in outcome.why
+
+
+def test_a_token_is_never_sent_without_tls(tmp_path: Path, golden) -> None:
+    """The channel does not open, even if lint was bypassed."""
+    with pytest.raises(CannotRun) as raised:
+        opened(mail_settings(25, security="none", access_token=SecretRef(env="READY")), VARIABLES, tmp_path)
+    assert str(raised.value) == golden
+
+
+@pytest.mark.parametrize(
+    ("keys", "rule"),
+    [
+        ({"oauth2": {}}, "MC403"),
+        ({"oauth2": {"client_id": CLIENT_ID, "refresh_token": {"env": "REFRESH"}}}, "MC403"),
+        ({"oauth2": {**READY, "scope": SCOPE}}, "MC403"),
+        ({"oauth2": READY, "user": "chaos", "password": {"env": "PASSWORD"}}, "MC403"),
+        ({"oauth2": READY, "security": "none"}, "MC401"),
+        ({"oauth2": {**CLIENT, "token_url": "http://login.example/token"}}, "MC401"),
+        ({"oauth2": {**CLIENT, "client_secret": CLIENT_SECRET}}, "MC405"),
+        ({"oauth2": {"access_token": READY_TOKEN}}, "MC405"),
+        ({"oauth2": READY_TOKEN}, "MC405"),
+    ],
+)
+def test_lint_rejects_incomplete_and_unsafe_settings(keys: dict[str, object], rule: str) -> None:
+    """Each mistake is one error, which does not repeat a secret from the file."""
+    loaded = load_routing(routes(**keys), path="routes.yaml")
+    assert (loaded.value, [problem.rule for problem in loaded.problems]) == (None, [rule])
+    assert not [secret for secret in VARIABLES.values() if secret in str(loaded.problems)]
+
+
+@pytest.mark.parametrize(
+    ("oauth2", "names"), [(READY, ("READY",)), ({**CLIENT, "refresh_token": {"env": "REFRESH"}}, ("SECRET", "REFRESH"))]
+)
+def test_generated_pipelines_pass_the_secrets_on(oauth2: object, names: tuple[str, ...]) -> None:
+    """The variables under `oauth2` are among those that the routes file needs."""
+    routing = load_routing(routes(oauth2=oauth2), path="routes.yaml").value
+    assert routing is not None
+    assert routing.variables() == names
+
+
+@pytest.mark.parametrize(("variable", "code"), [("SECRET", 0), ("WRONG", 2)])
+def test_notify_test(variable: str, code: int, provider: Provider, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """The command reports whether the login works, and prints no secret."""
+    monkeypatch.setenv(variable, VARIABLES[variable])
+    file = tmp_path / "routes.yaml"
+    file.write_bytes(provider.routes(provider.client(client_secret={"env": variable})))
+    ended = command("notify", "test", "mail", "--routes", file)
+    assert (ended.code, len(provider.box.mails)) == (code, int(code == 0)), ended
+    assert not provider.leaked(str(ended))

@@ -1,0 +1,212 @@
+"""A night of many clusters into one PostgreSQL and one bucket, both of which go away in the middle of it.
+
+``MESHKIT_CHAOS_CLUSTERS=200`` is the full size, with the bucket away for a minute; ``-s`` shows what the night left in history.
+"""
+# ruff: noqa: T201  # the figures of the operator's page
+
+from __future__ import annotations
+
+import contextlib
+import io
+import os
+import re
+import signal
+import statistics
+import subprocess
+import sys
+import threading
+import time
+from collections import Counter
+from collections.abc import Iterator
+from dataclasses import dataclass, field
+from pathlib import Path
+
+import bucket_server
+import cluster_jobs
+import httpx2
+import postgres_server
+import pytest
+from fake_github import FakeGitHub
+from fake_slack import FakeSlack
+from pipeline_storm import ROUTES, TOKENS
+from served import served
+from virtual_runs import ENVIRONMENT, document, scenario_text
+
+from meshkit_chaos.campaign.log import read_log
+from meshkit_chaos.cli.app import run
+from meshkit_chaos.history.data_model import ResultQuery
+from meshkit_chaos.history.environment_leases import Leases
+from meshkit_chaos.history.index_tables import metadata
+from meshkit_chaos.history.integrity_check import verify_history
+from meshkit_chaos.history.opening import open_history
+from meshkit_chaos.history.outage_retry import WAIT_VARIABLE
+from meshkit_chaos.history.repository import History
+
+CLUSTERS = int(os.environ.get("MESHKIT_CHAOS_CLUSTERS", "12"))
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(max(600, 9 * CLUSTERS))]
+AWAY_S = min(60, CLUSTERS / 2)
+JOBS = cluster_jobs.jobs(CLUSTERS)
+ARTIFACTS = f"s3://{bucket_server.BUCKET}"
+OBJECTIVES = "[{id: lenient, converge: one-leader, within: 5s}, {id: strict, converge: one-leader, within: 2s}]"
+PAGES = ("index.html", "grid.html", "deliveries.html")
+
+
+def write_documents(*, tracker: str, chat: str) -> None:
+    """A policy for each objective: all clusters meet the lenient one, and the slow ones miss the strict one."""
+    Path("chaos-scenarios.yaml").write_text(document(scenario_text(objectives=OBJECTIVES)))
+    Path("lab.yaml").write_text(ENVIRONMENT)
+    Path("slow.yaml").write_text(ENVIRONMENT.replace("1500ms", "2700ms"))
+    summaries = "  - {id: nights, to: [chat], occasions: [summary]}\n"
+    Path("chaos-notify.yaml").write_text(ROUTES.format(tracker=tracker, chat=chat) + summaries)
+    for name in ("lenient", "strict"):
+        wanted = f"{{id: all, scenarios: [leader-killed], objectives: [{name}], clusters: {[job.cluster for job in JOBS]}}}"
+        Path(f"{name}.yaml").write_text(f"version: 1\nmatch: commit\nsimulated: accepted\nrequirements: [{wanted}]\n")
+
+
+@contextlib.contextmanager
+def started(name: str, *words: str, **variables: str) -> Iterator[subprocess.Popen[bytes]]:
+    with Path(f"{name}.log").open("wb") as log:
+        process = subprocess.Popen(
+            [sys.executable, *words], env=os.environ | variables, stdout=log, stderr=log, process_group=0
+        )
+    try:
+        yield process
+    finally:
+        if process.poll() is None:
+            os.killpg(process.pid, signal.SIGKILL)
+        process.wait()
+
+
+@contextlib.contextmanager
+def dashboard() -> Iterator[httpx2.Client]:
+    with started("dashboard", "-m", "meshkit_chaos", "dashboard", "serve", "--port=0", "--policy=lenient.yaml") as process:
+        while not (address := re.search(r"http://127[\d.:]+", said := Path("dashboard.log").read_text())):
+            assert process.poll() is None, said
+            time.sleep(0.2)
+        with httpx2.Client(base_url=address[0], trust_env=False, timeout=300) as client:
+            yield client
+
+
+def gate(policy: str) -> int:
+    with contextlib.redirect_stdout(io.StringIO()):
+        return run(["gate", "check", f"--policy={policy}.yaml", f"--subject=commit={cluster_jobs.COMMIT}"])
+
+
+@dataclass
+class Onlooker:
+    """Asks the gate and the dashboard while the night goes on."""
+
+    history: History
+    pages: httpx2.Client
+    answers: Counter[tuple[str, int]] = field(default_factory=Counter)
+    page_s: list[float] = field(default_factory=list)
+
+    def right(self) -> dict[str, int]:
+        """What each policy must say, by the clusters that have reported."""
+        there = {one.subject["cluster"] for one in self.history.invocations()}
+        failed = any(job.slow and job.cluster in there for job in JOBS)
+        return {"lenient": 0 if len(there) == CLUSTERS else 2, "strict": 1 if failed else 2}
+
+    def read_load(self) -> None:
+        for policy, before in self.right().items():
+            answer = gate(policy)
+            assert answer in (before, self.right()[policy]), policy
+            self.answers[policy, answer] += 1
+        for page in PAGES:
+            self.page_s.append(self.pages.get(page).raise_for_status().elapsed.total_seconds())
+        time.sleep(CLUSTERS / 100)  # leaves the processor to the jobs
+
+
+def test_nothing_is_lost_or_doubled(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """One cause is one ticket; the gate opens with the last cluster; pages answer; a backup brings it all back."""
+    monkeypatch.chdir(tmp_path)
+    tracker, chat, away = FakeGitHub(token=TOKENS["TRACKER_TOKEN"]), FakeSlack(token=TOKENS["CHAT_TOKEN"]), threading.Event()
+    with contextlib.ExitStack() as stack:
+        enter = stack.enter_context
+        url, bucket = enter(postgres_server.server()), enter(bucket_server.server(tmp_path / "bucket"))
+        places = {
+            "MESHKIT_CHAOS_HISTORY": url,
+            "MESHKIT_CHAOS_ARTIFACTS": ARTIFACTS,
+            "MESHKIT_CHAOS_STATE": str(tmp_path / "s"),
+        }
+        for name, value in (TOKENS | places | bucket_server.variables(enter(bucket_server.relayed(bucket, away=away)))).items():
+            monkeypatch.setenv(name, value)
+        write_documents(tracker=enter(served(tracker)), chat=enter(served(chat)))
+        history = enter(open_history(url, artifacts=ARTIFACTS))
+        onlooker = Onlooker(history, enter(dashboard()))
+        night = enter(started("jobs", cluster_jobs.__file__, str(CLUSTERS), **{WAIT_VARIABLE: "10m"}))
+
+        def waited_for(what: str) -> bool:
+            said = Path("jobs.log").read_text()
+            assert night.poll() is None, said[-3000:]
+            assert time.monotonic() < deadline, f"no job reported that it waits for {what}:\n{said[-3000:]}"
+            return re.search(rf"{what}.*retrying", said) is not None
+
+        while night.poll() is None and len(history.invocations()) < CLUSTERS // 4:
+            onlooker.read_load()
+        backup = dumped(url)
+        postgres_server.crash(url)
+        deadline = time.monotonic() + 300 + AWAY_S
+        assert gate("lenient") == 2
+        while not waited_for("postgresql://"):
+            time.sleep(0.5)
+        away.set()
+        enter(postgres_server.started_again(url))
+        back = time.monotonic() + AWAY_S
+        while time.monotonic() < back or not waited_for(ARTIFACTS):
+            onlooker.read_load()
+        away.clear()
+        while night.poll() is None:
+            onlooker.read_load()
+        assert night.returncode == 0, Path("jobs.log").read_text()[-3000:]
+        onlooker.read_load()
+
+        assert set(onlooker.answers) >= {("lenient", 2), ("lenient", 0), ("strict", 1)}
+        assert sorted(one.subject["cluster"] for one in history.invocations()) == sorted(job.cluster for job in JOBS)
+        assert (verify_history(history).problems, Leases(history.database).list_held()) == ((), ())
+        rivals_took_turns()
+        print_sizes(history, onlooker)
+        restored(history, url, backup)
+        nights = {one.thread for one in history.deliveries() if one.occasion == "summary"}  # two, if it ran across noon
+        assert (len(tracker.issues), len(chat.messages), tracker.wrong, chat.wrong) == (1, 1 + len(nights), [], [])
+
+
+def rivals_took_turns() -> None:
+    """Of two jobs in one cluster, the later began after the earlier had written its last line."""
+    for second in (job.out for job in JOBS if job.out.endswith("b")):
+        outs = Path(second), Path(second.removesuffix("b") + "a")
+        earlier, later = sorted((read_log(out)[0].wall_ns, (out / "invocation.jsonl").stat().st_mtime_ns) for out in outs)
+        assert earlier[0] < earlier[1] < later[0]
+
+
+def dumped(url: str) -> str:
+    subprocess.run([postgres_server.programs() / "pg_dump", "--format=custom", "--file=chaos.dump", url], check=True)
+    return "chaos.dump"
+
+
+def restored(history: History, url: str, backup: str) -> None:
+    """As the operator's page says: a dump from early in the night and the bucket make a history that knows all of it."""
+    programs, anew = postgres_server.programs(), url.replace("/postgres?", "/anew?")
+    subprocess.run([programs / "psql", "--quiet", "--command=CREATE DATABASE anew", url], check=True)
+    subprocess.run([programs / "pg_restore", f"--dbname={anew}", backup], check=True)
+    with open_history(anew, artifacts=ARTIFACTS) as copy:
+        assert len(copy.invocations()) < len(JOBS)
+        assert run(["history", "rebuild", "--history", anew]) == 0
+        assert copy.results(ResultQuery()) == history.results(ResultQuery())
+        assert {one.key: one.state for one in copy.deliveries()} == {one.key: one.state for one in history.deliveries()}
+    assert run(["notify", "flush", "--history", anew]) == 0
+
+
+def print_sizes(history: History, onlooker: Onlooker) -> None:
+    print(f"\n{len(JOBS)} jobs; the gate said {dict(onlooker.answers)}")
+    print(
+        f"{len(onlooker.page_s)} pages: median {statistics.median(onlooker.page_s):.2f} s, worst {max(onlooker.page_s):.2f} s"
+    )
+    with history.database.reading() as connection:
+        for table in metadata.tables:
+            rows, size = connection.exec_driver_sql(f"SELECT count(*), pg_total_relation_size('{table}') FROM {table}").one()
+            print(f"{table:16} {rows:6} rows  {size // 1000:6} kB")
+    names = history.store.names()
+    for kind in sorted({name.partition("/")[0] for name in names}):
+        sizes = [len(history.store.read(name)) for name in names if name.startswith(kind)]
+        print(f"{kind + '/':16} {len(sizes):6} files {sum(sizes) // 1000:6} kB")

@@ -1,0 +1,83 @@
+"""Channels of the routes file become senders, each with what it needs, or it is said what is missing."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+
+from meshkit_chaos.clock import ManualClock
+from meshkit_chaos.errors import CannotRun
+from meshkit_chaos.measure.server_access import SourceSecrets
+from meshkit_chaos.notify.channels.channel_settings import Channel
+from meshkit_chaos.notify.channels.github.issue_tracker import GitHubTracker
+from meshkit_chaos.notify.channels.sender_context import SenderContext
+from meshkit_chaos.notify.routes_loader import load_routing
+from meshkit_chaos.notify.ticket_sender import TicketSender
+
+VARIABLES = {"A": "https://hooks.example.com/xyz", "B": "a-secret-of-the-mesh"}
+EVERY = {
+    "slack": "slack: {channel: C0123456789, token: {env: B}}",
+    "slack-webhook": "slack_webhook: {url: {env: A}}",
+    "teams": "teams: {url: {env: A}}",
+    "email": "email: {sender: a@example.com, to: [b@example.com], server: mail.example.com, user: a, password: {env: B}}",
+    "webhook": "webhook: {url: {env: A}, secret: {env: B}}",
+    "github": "github: {repository: mesh/meshkit, token: {env: B}}",
+    "jira": "jira: {site: https://a.atlassian.net, project: MESH, issue_type: Bug, user: a@example.com, token: {env: B}}",
+    "alertmanager": "alertmanager: {url: https://alerts.example.com, bearer: {env: B}}",
+}
+
+
+def channel(text: str) -> Channel:
+    """The channel that this line of a routes file makes."""
+    document = f"version: 1\nproject: mesh\nchannels:\n  - {{id: one, {text}}}\nroutes:\n  - {{id: all, to: [one]}}\n"
+    loaded = load_routing(document.encode(), path="chaos-notify.yaml")
+    assert loaded.value is not None, loaded.problems
+    return loaded.value.channels[0]
+
+
+def around(folder: Path, **variables: str) -> SenderContext:
+    return SenderContext(
+        secrets=SourceSecrets(folder=folder, variables=variables), clock=ManualClock(), folder=folder, variables=variables
+    )
+
+
+@pytest.mark.parametrize("kind", EVERY)
+def test_every_kind_of_channel_opens(kind: str, tmp_path: Path) -> None:
+    """With its secrets there, it is ready to send and says by which limits."""
+    sender = channel(EVERY[kind]).open(around(tmp_path, **VARIABLES))
+    assert all(rate.count > 0 for rate in sender.rates)
+    assert sender.ambiguity_policy in ("repeat", "look", "hold")
+    sender.close()
+
+
+@pytest.mark.parametrize("kind", EVERY)
+def test_a_secret_that_is_missing_is_named_and_nothing_opens(kind: str, tmp_path: Path, golden) -> None:
+    """The variable and the channel are told: that is what the operator has to set, and where it is asked for."""
+    with pytest.raises(CannotRun) as raised:
+        channel(EVERY[kind]).open(around(tmp_path))
+    assert str(raised.value) == golden
+
+
+def opened(text: str, folder: Path, **variables: str) -> GitHubTracker:
+    sender = channel(text).open(around(folder, B="token", **variables))
+    assert isinstance(sender, TicketSender)
+    assert isinstance(sender.tracker, GitHubTracker)
+    return sender.tracker
+
+
+def test_issues_without_a_repository_are_those_of_the_workflows_own(tmp_path: Path) -> None:
+    """GitHub says in variables where a workflow runs; what the routes say comes first."""
+    own = {"GITHUB_REPOSITORY": "acme/mesh", "GITHUB_API_URL": "https://forge.example/api/v3"}
+    settings = opened("github: {token: {env: B}}", tmp_path, **own).settings
+    assert (settings.repository, settings.api) == ("acme/mesh", "https://forge.example/api/v3")
+    settings = opened(EVERY["github"], tmp_path, **own).settings
+    assert (settings.repository, settings.api) == ("mesh/meshkit", "https://api.github.com")
+
+
+@pytest.mark.parametrize("variables", [{}, {"GITHUB_REPOSITORY": "no-owner"}])
+def test_issues_of_no_repository_do_not_open(variables: dict[str, str], tmp_path: Path, golden) -> None:
+    """Outside of a workflow there is none, and guessing one would open tickets at somebody else's."""
+    with pytest.raises(CannotRun) as raised:
+        opened("github: {token: {env: B}}", tmp_path, **variables)
+    assert str(raised.value) == golden

@@ -1,0 +1,18 @@
+"""Of several failed runs, notifications and the gate quote the slowest, so that an override sized from them is large enough."""
+
+from __future__ import annotations
+
+import pytest
+from gate_worlds import SECOND, decided, history, one_run, result
+
+from meshkit_chaos.notify.cause_history import causes_of
+from meshkit_chaos.notify.message_parts import describe_failure
+
+
+@pytest.mark.parametrize("seconds", [(9, 6), (6, 9), (6, 9, 7)])
+def test_the_slowest_failed_run_is_quoted(seconds):
+    """Its place among the runs does not matter."""
+    runs = tuple(one_run("fail", number, time=((took - 1) * SECOND, took * SECOND)) for number, took in enumerate(seconds, 1))
+    failed = result("fail", runs=runs)
+    assert str(9 * SECOND) in describe_failure(failed, causes_of(failed)[0])
+    assert str(9 * SECOND) in decided(history(failed)).items[0].sentence

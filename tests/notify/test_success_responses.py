@@ -1,0 +1,259 @@
+"""A 2xx status is not a delivery: every request of every HTTP channel needs its service's documented success response."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from pathlib import Path
+
+import pytest
+import tracker_world
+from chat_world import HTTP_KINDS, Kind, action, arrived, world
+from fake_github import FakeGitHub
+from served import Fault
+from tracker_world import TOKEN, World, github, jira
+
+from meshkit_chaos.measure.loopback_server import HttpResponse
+from meshkit_chaos.notify.delivery_types import (
+    Delivered,
+    LookupFailed,
+    MaybeDelivered,
+    NotifyAction,
+    Rejected,
+    RetryLater,
+    SendOutcome,
+)
+
+LOGIN_PAGE = HttpResponse(body=b"<!DOCTYPE html>\n<html><head><title>Sign in</title></head><body><form></form></body></html>")
+PAGES = {
+    "login": LOGIN_PAGE,
+    "maintenance-as-202": HttpResponse(status=202, body=b"\r\n<HTML><BODY>Back soon</BODY></HTML>"),
+    "bom-and-comment": HttpResponse(body=b'\xef\xbb\xbf<!-- sso -->\n<html lang="en"></html>'),
+    "script-redirect": HttpResponse(body=b"<script>location='/login'</script>", headers={"Content-Type": "application/json"}),
+}
+CONNECTOR_ERROR = b"Webhook message delivery failed with error: Microsoft Teams endpoint returned HTTP error %d"
+RESPONSES: list[tuple[Kind, HttpResponse, type[SendOutcome]]] = [
+    ("teams", HttpResponse(status=202), Delivered),
+    ("teams", HttpResponse(), Delivered),
+    ("teams", HttpResponse(body=b"1"), Delivered),
+    ("teams", HttpResponse(body=CONNECTOR_ERROR % 429), RetryLater),
+    ("teams", HttpResponse(body=CONNECTOR_ERROR % 502), MaybeDelivered),
+    ("teams", HttpResponse(body=CONNECTOR_ERROR % 413), Rejected),
+    ("teams", HttpResponse(body=CONNECTOR_ERROR % 403), Rejected),
+    ("teams", HttpResponse(body=b"0"), Rejected),
+    ("teams", HttpResponse(body=b"Summary or Text is required."), Rejected),
+    ("teams", HttpResponse.from_json({"error": {"code": "WorkflowTriggerIsNotEnabled"}}, status=202), Rejected),
+    ("teams", HttpResponse(body=CONNECTOR_ERROR % 429, cut=0), MaybeDelivered),
+    ("alertmanager", HttpResponse(), Delivered),
+    ("alertmanager", HttpResponse(body=b"OK"), MaybeDelivered),
+    ("alertmanager", HttpResponse.from_json({"status": "error", "error": "no tenant"}), MaybeDelivered),
+    ("alertmanager", HttpResponse(status=202), MaybeDelivered),
+    ("alertmanager", HttpResponse(status=204), MaybeDelivered),
+    ("alertmanager", HttpResponse(body=LOGIN_PAGE.body, cut=0), MaybeDelivered),
+    ("slack-webhook", HttpResponse(body=b"ok", headers={"Content-Type": "text/html"}), Delivered),
+    ("slack-webhook", HttpResponse(), MaybeDelivered),
+    ("slack-webhook", HttpResponse(body=b"not ok"), MaybeDelivered),
+    ("slack-webhook", HttpResponse(status=202, body=b"ok"), MaybeDelivered),
+    ("slack-webhook", HttpResponse.from_json({"ok": False, "error": "fatal_error"}), MaybeDelivered),
+    ("slack", HttpResponse.from_json({"ok": True, "channel": "C1", "ts": "1.000100"}), Delivered),
+    ("slack", HttpResponse(), MaybeDelivered),
+    ("slack", HttpResponse.from_json([]), MaybeDelivered),
+    ("slack", HttpResponse.from_json({"ok": True}), MaybeDelivered),
+    ("slack", HttpResponse.from_json({"ok": True, "ts": None}), MaybeDelivered),
+    ("slack", HttpResponse.from_json({"ok": "true", "ts": "1.000100"}), MaybeDelivered),
+    ("webhook", HttpResponse(status=204), Delivered),
+    ("webhook", HttpResponse(body=b"thanks", headers={"Content-Type": "text/html"}), Delivered),
+    ("webhook", HttpResponse(body=b"<p>thanks</p>"), Delivered),
+    ("webhook", HttpResponse(body=b'<?xml version="1.0"?><header>queued</header>'), Delivered),
+    ("webhook", HttpResponse.from_json({"echo": "<html> in a title"}, status=201), Delivered),
+]
+
+
+def _name(value: object) -> str:
+    if isinstance(value, HttpResponse):
+        return f"{value.status} {value.body[-30:].decode()}"
+    return value.__name__ if isinstance(value, type) else str(value)
+
+
+@pytest.mark.parametrize(("kind", "response", "expected"), RESPONSES, ids=_name)
+def test_only_the_documented_response_is_a_delivery(
+    kind: Kind, response: HttpResponse, expected: type[SendOutcome], tmp_path: Path
+) -> None:
+    """Any other 2xx response is retried, unknown or permanent, depending on what it proves."""
+    with world(kind, tmp_path, response, timeout="20s") as here:
+        outcome = here.send(action("test"))
+    assert isinstance(outcome, expected), outcome
+
+
+@pytest.mark.parametrize("page", PAGES)
+@pytest.mark.parametrize("kind", HTTP_KINDS)
+def test_a_web_page_in_front_of_the_service_is_no_delivery(kind: Kind, page: str, tmp_path: Path) -> None:
+    """The error points at a login page, and the next attempt delivers the message once the page is gone."""
+    with world(kind, tmp_path, PAGES[page], timeout="20s") as here:
+        outcome = here.send(action("test"))
+        assert isinstance(outcome, MaybeDelivered), outcome
+        assert "login page" in outcome.why
+        assert ('"Sign in"' in outcome.why) == (page == "login")
+        assert isinstance(here.send(action("test")), Delivered)
+        assert len(arrived(here.fake)) == 1
+
+
+@pytest.mark.parametrize(
+    "response",
+    [
+        LOGIN_PAGE,
+        HttpResponse.from_json({"ok": True}),
+        HttpResponse.from_json({"ok": True, "messages": None}),
+        HttpResponse.from_json({"ok": True, "messages": [], "has_more": True}),
+        HttpResponse.from_json({"ok": True, "messages": [], "has_more": True, "response_metadata": "none"}),
+    ],
+    ids=_name,
+)
+def test_an_incomplete_slack_history_does_not_prove_absence(response: HttpResponse, tmp_path: Path) -> None:
+    """Otherwise the outbox would post the message a second time."""
+    with world("slack", tmp_path, response, timeout="20s") as here:
+        look = here.sender.look_up(action("test"), ())
+    assert isinstance(look, LookupFailed), look
+    assert look.retry
+
+
+def _opening(here: World) -> NotifyAction:
+    return tracker_world.action(1)
+
+
+def _closing(here: World) -> NotifyAction:
+    here.did(tracker_world.action(1))
+    return tracker_world.action(2, "clean", clean=3)
+
+
+def _reopening(here: World) -> NotifyAction:
+    here.did(_closing(here))
+    return tracker_world.action(3, at=here.days(1))
+
+
+def _closing_a_duplicate(here: World) -> NotifyAction:
+    here.did(tracker_world.action(1))
+    (first,) = here.fake.issues.values()
+    if isinstance(here.fake, FakeGitHub):
+        here.fake.opened_by_hand(title=first.title, body=first.body, labels=tuple(first.labels), by=first.author)
+    else:
+        here.fake.opened_by_hand(first.fields, properties=first.properties, by=first.creator)
+    return tracker_world.action(2)
+
+
+STEPS = (_opening, _closing, _reopening, _closing_a_duplicate)
+NOT_FROM_THE_TRACKER = (
+    LOGIN_PAGE,
+    HttpResponse(),
+    HttpResponse.from_json({"message": "session expired"}),
+    HttpResponse.from_json({"id": 7, "key": "QUEUE-7", "state": "closed"}, status=202),
+)
+
+
+def _request_count(tracker: Callable, step: Callable[[World], NotifyAction], folder: Path) -> int:
+    with tracker(folder) as here:
+        sent = step(here)
+        before = len(here.faulty.requests)
+        here.did(sent)
+        return len(here.faulty.requests) - before
+
+
+@pytest.mark.parametrize("step", STEPS)
+@pytest.mark.parametrize("tracker", [github, jira])
+def test_every_request_of_a_tracker_is_checked(
+    tracker: Callable, step: Callable[[World], NotifyAction], tmp_path: Path
+) -> None:
+    """A foreign 2xx response to any one request of a step stops the attempt, and a later attempt completes the step."""
+    for position in range(_request_count(tracker, step, tmp_path)):
+        for response in NOT_FROM_THE_TRACKER:
+            with tracker(tmp_path) as here:
+                sent = step(here)
+                outcome = here.send(sent, *[None] * position, response)
+                assert isinstance(outcome, RetryLater | MaybeDelivered), (
+                    here.faulty.requests[-1].path,
+                    position,
+                    response,
+                    outcome,
+                )
+                here.did(sent)
+
+
+@pytest.mark.parametrize(
+    ("response", "expected"),
+    [
+        (HttpResponse.from_json({}), RetryLater),
+        (HttpResponse.from_json([]), RetryLater),
+        (LOGIN_PAGE, RetryLater),
+        (HttpResponse(status=401), Rejected),
+    ],
+    ids=_name,
+)
+def test_github_must_name_the_tokens_account(response: HttpResponse, expected: type[SendOutcome], tmp_path: Path) -> None:
+    """An unlabelled issue is recognised by its author, so an unknown account must not read as "there is no ticket"."""
+    with github(tmp_path, may_label=False) as here:
+        sent = _closing(here)
+        here.fake.issues[1].association = "NONE"
+        outcome = here.send(sent, None, None, response, thread=())
+        assert here.faulty.requests[-1].path == "/user"
+    assert isinstance(outcome, expected), outcome
+
+
+@pytest.mark.parametrize("step", STEPS)
+@pytest.mark.parametrize("reason", ["AUTHENTICATED_FAILED", "AUTHENTICATION_DENIED", "OUT, AUTHENTICATED_FAILED"])
+def test_an_expired_jira_token_is_a_permanent_failure(
+    reason: str, step: Callable[[World], NotifyAction], tmp_path: Path
+) -> None:
+    """The empty results of an anonymous user prove nothing. With a new token, the same delivery succeeds."""
+    with jira(tmp_path) as here:
+        sent = step(here)
+        here.fake.anonymous = {"X-Seraph-LoginReason": reason}
+        outcome, look = here.send(sent), here.sender.look_up(sent, here.thread)
+        here.fake.anonymous = None
+        assert here.did(sent) != "left"
+    assert isinstance(outcome, Rejected), outcome
+    assert (outcome.who, "expired" in outcome.hint, TOKEN in str(outcome)) == ("operator", True, False)
+    assert isinstance(look, LookupFailed)
+    assert not look.retry
+
+
+@pytest.mark.parametrize("status", [200, 400, 403, 404])
+def test_a_jira_token_that_expires_between_two_requests(status: int, tmp_path: Path) -> None:
+    """The failed login is reported, whichever request meets it first."""
+    expired = HttpResponse.from_json({"errorMessages": ["no"]}, status=status, X_Seraph_LoginReason="AUTHENTICATED_FAILED")
+    for position in range(_request_count(jira, _closing, tmp_path)):
+        with jira(tmp_path) as here:
+            outcome = here.send(_closing(here), *[None] * position, expired)
+        assert isinstance(outcome, Rejected), outcome
+        assert "AUTHENTICATED_FAILED" in outcome.why
+
+
+@pytest.mark.parametrize("headers", [{}, {"X-Seraph-LoginReason": "OK"}], ids=["header-stripped", "permission-lost"])
+@pytest.mark.parametrize("step", STEPS[1:])
+def test_a_hidden_jira_item_is_not_a_deleted_one(
+    step: Callable[[World], NotifyAction], headers: dict[str, str], tmp_path: Path
+) -> None:
+    """Without a failed login in the headers, the hidden project shows that the account has lost access."""
+    with jira(tmp_path) as here:
+        sent = step(here)
+        here.fake.anonymous = headers
+        outcome = here.send(sent)
+    assert isinstance(outcome, Rejected), outcome
+    assert "Browse projects" in outcome.hint
+
+
+@pytest.mark.parametrize("project", [None, *NOT_FROM_THE_TRACKER], ids=_name)
+def test_a_deleted_jira_item_needs_a_visible_project(project: Fault | None, tmp_path: Path) -> None:
+    """Only Jira's own description of the project confirms that there is nothing left to close."""
+    with jira(tmp_path) as here:
+        sent = _closing(here)
+        here.fake.issues.clear()
+        outcome = here.send(sent, None, None, None, project)
+        assert here.faulty.requests[-1].path == "/rest/api/3/project/MESH"
+    assert isinstance(outcome, Delivered if project is None else RetryLater), outcome
+
+
+def test_an_incomplete_jira_search_opens_no_ticket(tmp_path: Path) -> None:
+    """An empty page that is not the last one does not prove that the cause has no ticket."""
+    with jira(tmp_path) as here:
+        outcome = here.send(_opening(here), HttpResponse.from_json({"issues": [], "isLast": False}))
+    assert isinstance(outcome, RetryLater), outcome
+    assert not here.fake.issues
