@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from meshkit_chaos.judge.recovery_time_estimator import MeasuredInterval, Reading, RecoveryQuery, estimate_recovery
-from meshkit_chaos.promql import Evaluator, parser, to_single_number
+from meshkit_chaos.promql import Evaluator, parse, to_single_number
 from meshkit_chaos.promql.series import Series, make_labels
 from meshkit_chaos.slo import Band
 
@@ -67,7 +67,7 @@ def scraped(every: int, phase: int, until: int) -> Samples:
 
 def naive(query: str, samples: Samples, *, until: int) -> float:
     """Seconds from the outage's begin until the query is good for good, looked at every second."""
-    evaluator = Evaluator(parser(query))
+    evaluator = Evaluator(parse(query))
     band = Band.parse("<= 0")
     last_bad = BEGAN
     for at in range(BEGAN, until, S):

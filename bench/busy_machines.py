@@ -20,7 +20,7 @@ import httpx2
 
 from meshkit_chaos.environments.kinds.simulated.environment import SimulatedEnvironment
 from meshkit_chaos.environments.virtual_time import VirtualClock, VirtualTimeLoop, run_in_virtual_time
-from meshkit_chaos.execution.targets import sampler_for
+from meshkit_chaos.execution.run_targets import sampler_for
 from meshkit_chaos.journal import events as ev
 from meshkit_chaos.journal.machine_metrics import MACHINE
 from meshkit_chaos.journal.record import Record

@@ -16,7 +16,7 @@ from math import comb
 from pathlib import Path
 from typing import Final
 
-from meshkit_chaos.campaign.rehearsal import staged
+from meshkit_chaos.campaign.scenario_tests import staged
 from meshkit_chaos.judge.failure_attribution import SIGNIFICANCE_LEVEL, fisher_p_value
 from meshkit_chaos.judge.repeat_decision import failure_probability
 from meshkit_chaos.scenario.load import load_environment, load_scenarios

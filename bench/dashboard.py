@@ -39,7 +39,7 @@ from meshkit_chaos.dashboard.cache.query_cache import CachedReader  # noqa: E402
 from meshkit_chaos.dashboard.data_sources import DashboardSettings, DataSources  # noqa: E402  # as above
 from meshkit_chaos.dashboard.monitoring.status_feeds import StatusFeeds  # noqa: E402  # as above
 from meshkit_chaos.dashboard.server.api import ENDPOINTS, Api, call_endpoint  # noqa: E402  # as above
-from meshkit_chaos.dashboard.server.serving import GARBAGE  # noqa: E402  # the tests' folders come first
+from meshkit_chaos.dashboard.server.startup import GARBAGE  # noqa: E402  # the tests' folders come first
 from meshkit_chaos.dashboard.server.thread_safety import preload_msgspec_types  # noqa: E402  # as above
 from meshkit_chaos.dashboard.shared import paths  # noqa: E402  # as above
 from meshkit_chaos.dashboard.site import Site  # noqa: E402  # as above

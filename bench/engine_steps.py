@@ -15,7 +15,7 @@ from pathlib import Path
 from meshkit_chaos.campaign.campaign import RunOf
 from meshkit_chaos.cli.demo import as_simulated
 from meshkit_chaos.clock import SystemClock
-from meshkit_chaos.execution.targets import SimulatedPlace, Talk
+from meshkit_chaos.execution.run_targets import SimulatedPlace, Talk
 from meshkit_chaos.journal import events as ev
 from meshkit_chaos.journal.record_reader import read_record
 from meshkit_chaos.journal.store import Journal

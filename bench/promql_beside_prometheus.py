@@ -17,7 +17,7 @@ sys.path.insert(0, str(Path(__file__).parent.parent / "tests" / "promql"))
 from prometheus_server import PrometheusServer
 
 from meshkit_chaos.journal.samples import Samples
-from meshkit_chaos.promql import EvaluationSettings, Evaluator, Series, make_labels, parser
+from meshkit_chaos.promql import EvaluationSettings, Evaluator, Series, make_labels, parse
 
 S = 10**9
 STEP = 5 * S
@@ -72,7 +72,7 @@ def main() -> None:
         print(f"{series:,} series × {samples:,} samples, one instant; the server's time holds HTTP and JSON")
         print(f"{'query':<38} {'ours ms':>8} {'server ms':>10} {'ratio':>6}  same")
         for text in QUERIES:
-            evaluator = Evaluator(parser(text), EvaluationSettings(range_boundaries="closed"))
+            evaluator = Evaluator(parse(text), EvaluationSettings(range_boundaries="closed"))
             ours = best(lambda evaluator=evaluator: evaluator.at(storage, end))
             theirs = best(lambda text=text: server.query(text, end))
             found, answer = evaluator.at(storage, end), server.query(text, end)

@@ -21,7 +21,7 @@ import click
 import msgspec
 
 from meshkit_chaos import errors
-from meshkit_chaos.campaign import log as invocation_log
+from meshkit_chaos.campaign import invocation_log
 from meshkit_chaos.cli.app import cli
 from meshkit_chaos.faults import CATALOGUE, Fault, LinkPolicy, PacketCounts, member_actions
 from meshkit_chaos.gate.schema import gate_reference

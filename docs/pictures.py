@@ -16,7 +16,7 @@ from typing import Final
 
 from markupsafe import Markup
 
-from meshkit_chaos.campaign.rehearsal import staged
+from meshkit_chaos.campaign.scenario_tests import staged
 from meshkit_chaos.journal.record import Record, fault_windows
 from meshkit_chaos.journal.record_reader import read_record
 from meshkit_chaos.judge.verdict import Verdict

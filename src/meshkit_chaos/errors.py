@@ -105,13 +105,9 @@ class CannotRun(ChaosError):
 class EnvironmentBusy(CannotRun):
     """Another run is using the environment."""
 
-    pass
-
 
 class PluginError(CannotRun):
     """An installed plug-in cannot be loaded."""
-
-    pass
 
 
 class EnvironmentProblem(ChaosError):

@@ -12,7 +12,7 @@ from made_up_repository import MadeUpRepository, silence
 from meshkit_chaos.bisect.commit_runs import CommitOptions, commit_runner
 from meshkit_chaos.bisect.search_report import collect_search_notes
 from meshkit_chaos.cli.app import run
-from meshkit_chaos.history.opening import open_history
+from meshkit_chaos.history.project_history import open_history
 
 Said = pytest.CaptureFixture[str]
 OPTIONS = CommitOptions(file=Path("chaos-scenarios.yaml"), environment=None, source=None, given={}, out=Path("out"), allow=True)

@@ -13,9 +13,9 @@ from not_a_pass import check_not_a_pass
 from virtual_runs import Staged, concluded, document, invoke, read_file, scenario_text
 
 from meshkit_chaos.campaign.campaign import RunOf
-from meshkit_chaos.campaign.log import LOG, InvocationEnded, InvocationStarted, RunAnnounced, read_log
+from meshkit_chaos.campaign.invocation_log import LOG, InvocationEnded, InvocationStarted, RunAnnounced, read_log
 from meshkit_chaos.campaign.results import read_results
-from meshkit_chaos.campaign.selection import select
+from meshkit_chaos.campaign.scenario_selection import select
 from meshkit_chaos.errors import CannotRun, EnvironmentDirty, JournalDamaged, JournalUnwritable, UsageError
 from meshkit_chaos.plan import Plan
 

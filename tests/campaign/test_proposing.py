@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from meshkit_chaos.campaign.proposing import propose
-from meshkit_chaos.campaign.rehearsal import rehearse, untested
+from meshkit_chaos.campaign.proposed_tests import propose
+from meshkit_chaos.campaign.scenario_tests import rehearse, untested
 from meshkit_chaos.scenario.environment import EnvironmentDescription
 from meshkit_chaos.scenario.load import load_environment, load_scenarios
 from meshkit_chaos.scenario.load_tests import load_tests

@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from meshkit_chaos.campaign.rehearsal import Rehearsed, differences, rehearse, untested
+from meshkit_chaos.campaign.scenario_tests import Rehearsed, differences, rehearse, untested
 from meshkit_chaos.judge.verdict import Verdict
 from meshkit_chaos.scenario.environment import EnvironmentDescription
 from meshkit_chaos.scenario.load import load_environment, load_scenarios

@@ -12,7 +12,7 @@ from msgspec import structs
 from virtual_runs import ENVIRONMENT, SECOND, document, scenario_text
 
 from meshkit_chaos.campaign.results import read_results
-from meshkit_chaos.campaign.seeking import Search, worst_strike
+from meshkit_chaos.campaign.worst_offset_search import Search, worst_strike
 from meshkit_chaos.history.injection_windows import filter_by_window
 from meshkit_chaos.history.result_conversion import to_history_values
 from meshkit_chaos.judge.repeat_decision import decide_offset_search

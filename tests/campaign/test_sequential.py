@@ -9,7 +9,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from meshkit_chaos.campaign.sequential import SequentialTest, interval, rate_told, suited_to
+from meshkit_chaos.campaign.failure_statistics import SequentialTest, interval, rate_told, suited_to
 
 RATES = (1.0, 0.9, 0.6, 0.4, 0.25, 0.12)
 

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from meshkit_chaos.campaign.rehearsal import rehearse
+from meshkit_chaos.campaign.scenario_tests import rehearse
 from meshkit_chaos.scenario.load import load_environment, load_scenarios
 from meshkit_chaos.scenario.load_tests import load_tests
 

@@ -8,8 +8,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from meshkit_chaos.campaign.log import InvocationStarted, read_log
-from meshkit_chaos.campaign.sharding import Shard
+from meshkit_chaos.campaign.invocation_log import InvocationStarted, read_log
+from meshkit_chaos.campaign.shards import Shard
 from meshkit_chaos.cli.app import run
 from meshkit_chaos.errors import UsageError
 from meshkit_chaos.scenario.load import load_scenarios

@@ -9,9 +9,9 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from meshkit_chaos.campaign.reducing import about_only, every_step, removable
-from meshkit_chaos.campaign.sequential import SequentialTest
-from meshkit_chaos.campaign.shrinking import Questions, Shrunk, Stopped, shrink
+from meshkit_chaos.campaign.failure_statistics import SequentialTest
+from meshkit_chaos.campaign.scenario_reductions import about_only, every_step, removable
+from meshkit_chaos.campaign.scenario_shrinker import Questions, Shrunk, Stopped, shrink
 from meshkit_chaos.scenario.load import load_scenarios
 from meshkit_chaos.scenario.model import FaultStep, Scenario
 

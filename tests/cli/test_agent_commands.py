@@ -13,7 +13,7 @@ import pytest
 from command_lines import command, write_documents
 from virtual_runs import SCENARIO, document, scenario_text
 
-from meshkit_chaos.cli.agent_commands import guarded, harmless, harmless_json, print_commands
+from meshkit_chaos.cli.ci_log_sanitizer import guarded, harmless, harmless_json, print_commands
 from meshkit_chaos.cli.options import json_text
 
 COMMANDS = [
@@ -102,9 +102,7 @@ def test_a_command_that_is_meant_is_one_and_holds_no_second(capfd: pytest.Captur
 
 def test_an_encoding_without_signs_does_not_lead_around_the_guard() -> None:
     """Where the environment says ASCII, what is printed is UTF-8 all the same, and guarded."""
-    script = (
-        "import click, sys\nfrom meshkit_chaos.cli.agent_commands import guarded\nwith guarded(): click.echo('::error::\u2713')"
-    )
+    script = "import click, sys\nfrom meshkit_chaos.cli.ci_log_sanitizer import guarded\nwith guarded(): click.echo('::error::\u2713')"
     done = subprocess.run(
         [sys.executable, "-c", script], env={"PYTHONIOENCODING": "ascii"}, capture_output=True, timeout=300, check=True
     )

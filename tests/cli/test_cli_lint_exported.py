@@ -11,8 +11,8 @@ import pytest
 from command_lines import command, write_documents
 from virtual_runs import ENVIRONMENT, INDICATORS, document
 
-from meshkit_chaos.authoring import metric_pages
-from meshkit_chaos.execution.persistent_target import attach
+from meshkit_chaos.authoring import exported_metrics
+from meshkit_chaos.execution.persistent_run_target import attach
 from meshkit_chaos.measure.page_fetcher import ScrapeFailure
 from meshkit_chaos.scenario.load import load_environment
 from meshkit_chaos.slo import Duration
@@ -116,12 +116,12 @@ def test_a_page_that_cannot_be_used_is_4(tmp_path: Path, file: Path, more: tuple
 @pytest.mark.parametrize(("failures", "instrument", "code"), [(1, True, 0), (2, True, 0), (3, True, 4), (1, False, 4)])
 def test_a_request_is_retried_only_if_lint_itself_was_stalled(file, address, monkeypatch, failures, instrument, code):
     """The first requests fail, and later ones reach the real server."""
-    failed, real = [ScrapeFailure("too slow", instrument=instrument)] * failures, metric_pages.fetch_page
+    failed, real = [ScrapeFailure("too slow", instrument=instrument)] * failures, exported_metrics.fetch_page
 
     async def fetch(*arguments, **options):
         return failed.pop() if failed else await real(*arguments, **options)
 
-    monkeypatch.setattr(metric_pages, "fetch_page", fetch)
+    monkeypatch.setattr(exported_metrics, "fetch_page", fetch)
     assert command("lint", file, "--live", f"{address}/metrics").code == code
 
 

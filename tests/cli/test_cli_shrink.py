@@ -13,8 +13,8 @@ from pathlib import Path
 
 import pytest
 
-from meshkit_chaos.campaign.attempts import TRIES, read_search
 from meshkit_chaos.campaign.results import read_results
+from meshkit_chaos.campaign.shrink_attempts import TRIES, read_search
 from meshkit_chaos.cli.app import run
 from meshkit_chaos.execution.scenario_tests import short_lived_folder
 from meshkit_chaos.scenario.load import load_environment, load_scenarios

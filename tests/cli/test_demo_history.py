@@ -11,12 +11,12 @@ import pytest
 
 from meshkit_chaos.cli.app import run
 from meshkit_chaos.clock import ManualClock
-from meshkit_chaos.dashboard.open_sources import sources
+from meshkit_chaos.dashboard.source_factory import sources
 from meshkit_chaos.demo_history.notifications import Receivers
-from meshkit_chaos.demo_history.story import ACCEPTED, NIGHTS, RELEASE_NIGHTS, commit
+from meshkit_chaos.demo_history.simulated_nights import ACCEPTED, NIGHTS, RELEASE_NIGHTS, commit
 from meshkit_chaos.errors import CannotRun
 from meshkit_chaos.gate.audit_log import GateLog, verify_log
-from meshkit_chaos.history.opening import open_history
+from meshkit_chaos.history.project_history import open_history
 from meshkit_chaos.notify.outbox import Outbox
 
 NEWEST = NIGHTS - ACCEPTED

@@ -436,9 +436,9 @@ def test_records_of_a_dirty_environment_are_3_whatever_breaks(
     """Judged again, or written again, by a tool that is broken: 3 all the same, and 5 for a clean one."""
     broken, clean = dirty(tmp_path / "broken"), out_of(tmp_path / "clean")
     run_of_it = broken / "runs" / "leader-killed" / "001"
-    monkeypatch.setattr("meshkit_chaos.cli.records.read_results", break_down)
+    monkeypatch.setattr("meshkit_chaos.cli.judge_and_report.read_results", break_down)
     monkeypatch.setattr("meshkit_chaos.execution.reports.read_results", break_down)
-    monkeypatch.setattr("meshkit_chaos.cli.records.judge", break_down)
+    monkeypatch.setattr("meshkit_chaos.cli.judge_and_report.judge", break_down)
     assert command(again, broken).code == 3
     assert command(again, clean).code == 5
     if again == "judge":

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 from command_lines import command, write_documents
 
-from meshkit_chaos.cli.system_problems import as_operators
+from meshkit_chaos.cli.os_errors import as_operators
 
 
 def refusal(number: int, place: str | None = None) -> OSError:

@@ -61,7 +61,7 @@ def serving(
     history: History, *, runs: Path | None = None, names: tuple[str, ...] = (), policy: Path | None = None
 ) -> Iterator[Client]:
     """The same parts as the command puts together; the history is read only from then on."""
-    from meshkit_chaos.dashboard.server.serving import served_parts  # noqa: PLC0415  # needs what was looked for above
+    from meshkit_chaos.dashboard.server.startup import served_parts  # noqa: PLC0415  # needs what was looked for above
 
     history.database.make_read_only()
     shown: dict[str, Any] = {"policy": policy, "overrides": None, "log": None, "compare": "", "project": "mesh"}
@@ -73,7 +73,7 @@ def serving(
 def answering(served: Any) -> Iterator[Client]:
     """A server of these parts, on a port of its own."""
     from meshkit_chaos.dashboard.server.app import create_app  # noqa: PLC0415  # as above
-    from meshkit_chaos.dashboard.server.serving import SETTINGS  # noqa: PLC0415  # needs what was looked for above
+    from meshkit_chaos.dashboard.server.startup import SETTINGS  # noqa: PLC0415  # needs what was looked for above
 
     settings = uvicorn.Config(create_app(served), port=0, **{**SETTINGS, "timeout_graceful_shutdown": 1})
     server = uvicorn.Server(settings)

@@ -10,7 +10,7 @@ import pytest
 from gate_worlds import HOUR, NOW, history, one_run, policy, result
 from history_builder import TWO, evidence_of, opened, variant, written
 
-from meshkit_chaos.campaign.sequential import interval
+from meshkit_chaos.campaign.failure_statistics import interval
 from meshkit_chaos.clock import ManualClock
 from meshkit_chaos.dashboard.data_sources import DashboardSettings, DataSources, GateFiles
 from meshkit_chaos.dashboard.shared import paths

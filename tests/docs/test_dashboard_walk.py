@@ -14,9 +14,20 @@ from documentation import DOCS, Page
 from test_docs_run import play
 
 from meshkit_chaos.dashboard.shared import paths
-from meshkit_chaos.demo_history.story import ACCEPTED, CREEP, DOUBLED, MISSING, NIGHTS, OFTEN, REFUSED, STEP, commit, nights
+from meshkit_chaos.demo_history.simulated_nights import (
+    ACCEPTED,
+    CREEP,
+    DOUBLED,
+    MISSING,
+    NIGHTS,
+    OFTEN,
+    REFUSED,
+    STEP,
+    commit,
+    nights,
+)
 from meshkit_chaos.history.data_model import PastInvocation
-from meshkit_chaos.history.opening import open_history
+from meshkit_chaos.history.project_history import open_history
 from meshkit_chaos.notify.outbox import Outbox
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(1200)]

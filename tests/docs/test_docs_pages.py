@@ -22,8 +22,8 @@ from meshkit_chaos.gate.policy_loader import load_policy
 from meshkit_chaos.journal import events as ev
 from meshkit_chaos.judge.exit_code import DIRTY, FAIL, PASS, UNDECIDED
 from meshkit_chaos.notify.routes_loader import load_routing
-from meshkit_chaos.pipelines.matrix import load_matrix
-from meshkit_chaos.pipelines.parsing import read_definition
+from meshkit_chaos.pipelines.cluster_matrix import load_matrix
+from meshkit_chaos.pipelines.parser import read_definition
 from meshkit_chaos.promql.supported_subset import AGGREGATIONS, FUNCTIONS
 from meshkit_chaos.scenario.environment import EnvironmentDescription
 from meshkit_chaos.scenario.load import LoadResult, load_environment, load_scenarios

@@ -22,7 +22,7 @@ from meshkit_chaos.environments.kinds.attached.environment import AttachedEnviro
 from meshkit_chaos.environments.loader import open_environment
 from meshkit_chaos.environments.registry import environment_folder
 from meshkit_chaos.errors import CannotRun, EnvironmentProblem
-from meshkit_chaos.execution.persistent_target import attach
+from meshkit_chaos.execution.persistent_run_target import attach
 from meshkit_chaos.faults import Kill, MemberState, Pause, Resume, Start
 from meshkit_chaos.input_files import load_environment_alone
 from meshkit_chaos.journal import events as ev

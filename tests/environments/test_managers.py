@@ -15,7 +15,7 @@ import pytest
 
 from meshkit_chaos.environments.kinds.attached.environment import AttachedEnvironment
 from meshkit_chaos.environments.registry import environment_folder
-from meshkit_chaos.execution.persistent_target import attach
+from meshkit_chaos.execution.persistent_run_target import attach
 from meshkit_chaos.faults import Kill, LeverCall, MemberState, Pause, Resume, Start, Stop
 from meshkit_chaos.input_files import load_environment_alone
 from meshkit_chaos.slo import Duration

@@ -21,7 +21,7 @@ with atheris.instrument_imports(include=["meshkit_chaos"]):
     from meshkit_chaos.judge.judge import judge
     from meshkit_chaos.measure.exposition_parser import MetricFilter, parse_page
     from meshkit_chaos.promql import PromQLError
-    from meshkit_chaos.promql import parser as parse_query
+    from meshkit_chaos.promql import parse as parse_query
     from meshkit_chaos.scenario.load import load_environment, load_scenarios
 
 

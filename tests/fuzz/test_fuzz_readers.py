@@ -29,7 +29,7 @@ from meshkit_chaos.measure.grafana_frames import UnusableResponse, parse_frames
 from meshkit_chaos.measure.prometheus_api import PrometheusApi
 from meshkit_chaos.measure.source_api import FetchResult, RequestFailure, ServerInfo, SourceWindow
 from meshkit_chaos.promql import PromQLError
-from meshkit_chaos.promql import parser as parse_query
+from meshkit_chaos.promql import parse as parse_query
 from meshkit_chaos.run.watchdog_main import earliest_deadline
 from meshkit_chaos.scenario.load import load_environment, load_scenarios
 from thoroughness import examples

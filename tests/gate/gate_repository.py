@@ -15,10 +15,10 @@ from command_lines import Ended, command, write_documents
 from virtual_runs import document, scenario_text
 
 from meshkit_chaos.cli.dashboard import metrics_command
-from meshkit_chaos.dashboard.open_sources import sources
+from meshkit_chaos.dashboard.source_factory import sources
 from meshkit_chaos.errors import ChaosError
 from meshkit_chaos.gate.decision import Decision
-from meshkit_chaos.history.opening import open_history
+from meshkit_chaos.history.project_history import open_history
 from meshkit_chaos.report.gate_wording import format_headline
 
 TOO_STRICT: Final = document(scenario_text(objectives="[{converge: one-leader, within: 500ms}]"))

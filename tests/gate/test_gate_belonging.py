@@ -11,8 +11,8 @@ from gate_worlds import NOW, history, policy, result
 from msgspec import structs
 from virtual_runs import SCENARIO, document, scenario_text
 
-from meshkit_chaos.dashboard.open_sources import sources
 from meshkit_chaos.dashboard.readiness.page import load_readiness
+from meshkit_chaos.dashboard.source_factory import sources
 from meshkit_chaos.gate.backtest import run_backtest
 from meshkit_chaos.gate.decision import Decision
 from meshkit_chaos.gate.decision_pipeline import evaluate_gate
@@ -20,7 +20,7 @@ from meshkit_chaos.gate.overrides import Overrides
 from meshkit_chaos.gate.relaxed_scenarios import ScenarioSources
 from meshkit_chaos.gate.release_candidate import Subject
 from meshkit_chaos.history.data_model import PastScenario, RecordedScenarios
-from meshkit_chaos.history.opening import open_history
+from meshkit_chaos.history.project_history import open_history
 from meshkit_chaos.judge.verdict import VerdictName
 
 EVERY = "version: 1\nmatch: commit\nrequirements:\n  - {id: all, scenarios: [%s]}\n"

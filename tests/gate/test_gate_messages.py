@@ -15,7 +15,7 @@ from real_repository import PEOPLE, REFS, decision, imported_run, pushed, start,
 from meshkit_chaos.campaign.ci_run import ci_run_url
 from meshkit_chaos.history.confounding_changes import describe_other_changes
 from meshkit_chaos.history.data_model import ResultQuery
-from meshkit_chaos.history.opening import open_history
+from meshkit_chaos.history.project_history import open_history
 from meshkit_chaos.notify.outbox import Outbox
 
 GITHUB = {"GITHUB_SERVER_URL": "https://forge.invalid", "GITHUB_REPOSITORY": "team/alpha", "GITHUB_RUN_ID": "7"}

@@ -14,7 +14,7 @@ from hypothesis import strategies as st
 from log_builder import RUN, logged, with_logs
 from test_history_bundles import HOSTILE, tar_of
 
-from meshkit_chaos.cli.history_travel import export_command
+from meshkit_chaos.cli.history_transfer import export_command
 from meshkit_chaos.clock import ManualClock
 from meshkit_chaos.errors import HistoryProblem
 from meshkit_chaos.history import member_logs as kept_logs

@@ -12,7 +12,7 @@ from command_lines import command, write_documents
 from history_builder import opened
 from virtual_runs import Staged, at, invoke
 
-from meshkit_chaos.campaign.log import InvocationStarted, read_log
+from meshkit_chaos.campaign.invocation_log import InvocationStarted, read_log
 from meshkit_chaos.campaign.results import read_results
 from meshkit_chaos.clock import ManualClock
 from meshkit_chaos.errors import EnvironmentBusy, HistoryProblem

@@ -11,7 +11,7 @@ from history_builder import RENAMED, evidence_of, opened, variant, written
 
 from meshkit_chaos.errors import HistoryProblem
 from meshkit_chaos.history.data_model import ResultQuery
-from meshkit_chaos.history.opening import read_history
+from meshkit_chaos.history.project_history import read_history
 from meshkit_chaos.history.schema_info import OPTIONAL_TABLE_NAMES
 from meshkit_chaos.history.sqlite_reader import ReadOnlyHistory
 

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from meshkit_chaos.campaign.log import InvocationLog
+from meshkit_chaos.campaign.invocation_log import InvocationLog
 from meshkit_chaos.clock import ManualClock
 from meshkit_chaos.durable_files import make_folders, write_durably
 from meshkit_chaos.environments.state import OpenRun, save_open_run, take_lease

@@ -10,7 +10,7 @@ from collections.abc import Iterator
 import pytest
 from lab_runs import PATIENCE_S, Corner
 
-from meshkit_chaos.execution.targets import MACHINE
+from meshkit_chaos.execution.run_targets import MACHINE
 from meshkit_chaos.judge.shortage_exemption import MACHINE_RESOURCES_ID
 
 _A_PROCESSOR = 4

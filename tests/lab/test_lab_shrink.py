@@ -8,8 +8,8 @@ import re
 import pytest
 from lab_runs import Corner
 
-from meshkit_chaos.campaign.attempts import TRIES, read_search
 from meshkit_chaos.campaign.results import read_results
+from meshkit_chaos.campaign.shrink_attempts import TRIES, read_search
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
 SCENARIO = """

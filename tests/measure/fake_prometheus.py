@@ -14,7 +14,7 @@ from typing import Final
 
 from meshkit_chaos.clock import Clock
 from meshkit_chaos.measure.loopback_server import HttpResponse, Request
-from meshkit_chaos.promql import Selector, parser
+from meshkit_chaos.promql import Selector, parse
 from meshkit_chaos.promql.series import Labels, Series, is_stale, label
 from meshkit_chaos.promql.series_selection import Selection
 
@@ -135,7 +135,7 @@ class FakePrometheus:
 
 def parse_selector(text: str) -> Selector:
     """Parse PromQL that contains exactly one selector, and return that selector."""
-    (selector,) = parser(text).selectors
+    (selector,) = parse(text).selectors
     return selector
 
 

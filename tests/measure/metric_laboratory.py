@@ -15,8 +15,8 @@ from meshkit_chaos.clock import Clock, ulid
 from meshkit_chaos.environments.kinds.process.environment import ProcessEnvironment
 from meshkit_chaos.environments.kinds.process.member_specs import lab_folder
 from meshkit_chaos.environments.registry import environment_folder
-from meshkit_chaos.execution.metric_sources import annotator_for
-from meshkit_chaos.execution.targets import environment_class, sampler_for
+from meshkit_chaos.execution.external_metrics import annotator_for
+from meshkit_chaos.execution.run_targets import environment_class, sampler_for
 from meshkit_chaos.journal.record import Record
 from meshkit_chaos.journal.record_reader import read_record
 from meshkit_chaos.plan import Plan, capabilities_of, make_plan

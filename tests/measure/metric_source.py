@@ -23,7 +23,7 @@ from meshkit_chaos.measure.server_access import ServerClient, SourceSecrets
 from meshkit_chaos.measure.server_selectors import build_selectors
 from meshkit_chaos.measure.server_session import ServerSession
 from meshkit_chaos.measure.source_api import SourceApi
-from meshkit_chaos.promql import make_labels, parser
+from meshkit_chaos.promql import make_labels, parse
 from meshkit_chaos.scenario.metric_sources import ExternalMetrics, ServerAccess
 from meshkit_chaos.slo import Duration
 
@@ -150,7 +150,7 @@ def watch(
     async def main() -> None:
         clock = OurClock(loop)
         way = door(handler or mesh.server.handle)
-        queries = [parser(query)]
+        queries = [parse(query)]
         asked = FetchConfig(
             server="http://prom",
             external=described,

@@ -26,7 +26,7 @@ from meshkit_chaos.measure.prometheus_api import PrometheusApi
 from meshkit_chaos.measure.server_selectors import build_selectors, required_history_ns
 from meshkit_chaos.measure.server_session import ServerSession
 from meshkit_chaos.measure.source_api import FetchResult, RawSeries, RequestFailure, ServerInfo, SourceWindow
-from meshkit_chaos.promql import label, parser
+from meshkit_chaos.promql import label, parse
 from meshkit_chaos.scenario.metric_sources import ExternalMetrics, ServerAccess
 from meshkit_chaos.slo import Duration
 
@@ -118,7 +118,7 @@ def watched(past: Past, url: str, client: httpx2.Client) -> Witness:
     """What a run that lasts as long as the past would have been given."""
     loop, witness = VirtualLoop(), Witness()
     clock = OurClock(loop)
-    query = parser(QUERIES[past.shape][0])
+    query = parse(QUERIES[past.shape][0])
     members = {past.label_value(member): member for member in MEMBERS}
     lag = Duration(max(300 * MS, past.longest + 50 * MS))
     described = ExternalMetrics(

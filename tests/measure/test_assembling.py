@@ -16,7 +16,7 @@ from meshkit_chaos.journal.sample_rows import TimedSamples
 from meshkit_chaos.journal.samples import Round
 from meshkit_chaos.measure.round_assembler import ClockMap, RoundAssembler, ScrapeSchedule
 from meshkit_chaos.measure.source_api import RawSeries
-from meshkit_chaos.promql import NoData, evaluator, make_labels, parser, to_single_number
+from meshkit_chaos.promql import NoData, evaluate, make_labels, parse, to_single_number
 from meshkit_chaos.promql.series import Labels
 from thoroughness import examples
 
@@ -223,7 +223,7 @@ def test_one_target_stands_for_the_members_behind_it() -> None:
     for round_, samples in assembler.emit_due_rounds(6 * SECOND, EXACT):
         assert not round_.failed
         recorder.add_timed(round_, samples)
-    number = to_single_number(evaluator(parser("sum(leads)"), recorder, 5 * SECOND), text="")
+    number = to_single_number(evaluate(parse("sum(leads)"), recorder, 5 * SECOND), text="")
     assert (number, len(recorder.rounds_of("scrape"))) == (1.0, 5)
 
 
@@ -260,7 +260,7 @@ def test_a_rule_that_is_evaluated_seldom_is_there_between_its_samples() -> None:
     )
     for round_, samples in assembler.emit_due_rounds(100 * SECOND, EXACT):
         recorder.add_timed(round_, samples)
-    values = [to_single_number(evaluator(parser("a:b"), recorder, at * SECOND), text="") for at in (4, 6, 34, 36, 70, 75)]
+    values = [to_single_number(evaluate(parse("a:b"), recorder, at * SECOND), text="") for at in (4, 6, 34, 36, 70, 75)]
     assert values[1:5] == [7.0, 7.0, 8.0, 8.0]
     assert isinstance(values[0], NoData)
     assert isinstance(values[5], NoData)
@@ -294,7 +294,7 @@ def test_a_rule_may_come_back_at_the_very_instant_of_a_scrape() -> None:
     assembler.take([series("up", "m0", {at * SECOND: 1.0 for at in range(8)}), rule])
     for round_, samples in assembler.emit_due_rounds(8 * SECOND, EXACT):
         recorder.add_timed(round_, samples)
-    assert to_single_number(evaluator(parser("mesh:leaders"), recorder, 5 * SECOND)) == 1
+    assert to_single_number(evaluate(parse("mesh:leaders"), recorder, 5 * SECOND)) == 1
 
 
 def test_a_member_costs_nothing_in_rounds_that_have_no_news_of_it() -> None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from meshkit_chaos.journal.sample_recorder import Recorder
 from meshkit_chaos.measure.round_assembler import ClockMap, RoundAssembler, ScrapeSchedule
 from meshkit_chaos.measure.source_api import RawSeries
-from meshkit_chaos.promql import evaluator, make_labels, parser, to_single_number
+from meshkit_chaos.promql import evaluate, make_labels, parse, to_single_number
 
 SECOND = 10**9
 
@@ -31,7 +31,7 @@ def test_the_series_of_a_replaced_target_end() -> None:
     old = [raw(name, 1.0, range(1, 5), instance="10.0.0.1:80") for name in ("up", "leads")]
     new = [raw("up", 1.0, range(5, 12), instance="10.0.0.2:80"), raw("leads", 0.0, range(5, 12), instance="10.0.0.2:80")]
     recorder = recorded(*old, *new)
-    assert [to_single_number(evaluator(parser("sum(leads)"), recorder, at * SECOND)) for at in (4, 6, 11)] == [1, 0, 0]
+    assert [to_single_number(evaluate(parse("sum(leads)"), recorder, at * SECOND)) for at in (4, 6, 11)] == [1, 0, 0]
 
 
 def test_a_namesake_that_no_query_selects_does_not_fail_the_member() -> None:

@@ -11,7 +11,7 @@ from meshkit_chaos.measure.clock_offset import ClockOffset, ClockReading
 from meshkit_chaos.measure.round_assembler import ClockMap, RoundAssembler, ScrapeSchedule
 from meshkit_chaos.measure.server_selectors import build_selectors, health_selector, split_window
 from meshkit_chaos.measure.source_api import RawSeries, SourceWindow
-from meshkit_chaos.promql import make_labels, parser
+from meshkit_chaos.promql import make_labels, parse
 from thoroughness import examples
 
 SECOND = 10**9
@@ -119,9 +119,9 @@ def test_pieces_cover_a_window_without_gap_or_overlap(start: int, length: int, l
 def test_selectors_are_asked_for_without_ranges_offsets_and_our_own_label() -> None:
     """What the source is asked for are its own series, each selector once."""
     queries = [
-        parser('sum(rate(a_total{job="x",member="m1"}[30s])) / sum(rate(a_total{job="x"}[1m] offset 5m))'),
-        parser('{member="m1"}'),
-        parser('b{path=~"/a\\\\.b|\\"c\\""}'),
+        parse('sum(rate(a_total{job="x",member="m1"}[30s])) / sum(rate(a_total{job="x"}[1m] offset 5m))'),
+        parse('{member="m1"}'),
+        parse('b{path=~"/a\\\\.b|\\"c\\""}'),
     ]
     found = build_selectors(queries, label="pod", members={"p-1": "m1", "p.2": "m2"})
     assert found == (
@@ -130,4 +130,4 @@ def test_selectors_are_asked_for_without_ranges_offsets_and_our_own_label() -> N
         'b{path=~"/a\\\\.b|\\"c\\""}',
     )
     for text in (*found, health_selector("pod", {"p-1": "m1"})):
-        parser(text)
+        parse(text)

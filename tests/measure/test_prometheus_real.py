@@ -19,13 +19,13 @@ from meshkit_chaos.journal import events as ev
 from meshkit_chaos.journal.sample_rows import TimedSamples
 from meshkit_chaos.measure.loopback_server import serve_on_loopback
 from meshkit_chaos.measure.server_connection import ServerConnection
-from meshkit_chaos.promql import evaluator, parser, to_single_number
+from meshkit_chaos.promql import evaluate, parse, to_single_number
 from meshkit_chaos.scenario.metric_sources import ExternalMetrics, GrafanaSettings, SecretRef, ServerAccess
 from meshkit_chaos.slo import Duration
 
 pytestmark = [pytest.mark.slow, pytest.mark.lab]
 MS = 10**6
-QUERY = parser("sum(leads)")
+QUERY = parse("sum(leads)")
 FLAVOURS: dict[Kind, Any] = {"prometheus": "prometheus", "victoria-metrics": "victoriametrics"}
 TOKEN = "glsa_real-enough"
 
@@ -99,7 +99,7 @@ def check(witness: Witness, served: list[tuple[int, int]], *, least: int) -> Non
                 assert -error <= near - up <= error + 50 * MS, "a member was asked when its sample says so"
                 asked[number] += 1
     assert min(asked[number] for number in range(3)) >= least, witness.problems()
-    values = [to_single_number(evaluator(QUERY, witness.recorder, round_.tick), text=QUERY.text) for round_ in witness.rounds]
+    values = [to_single_number(evaluate(QUERY, witness.recorder, round_.tick), text=QUERY.text) for round_ in witness.rounds]
     assert values[0] == 1, values
     assert values[-1] == 0, values
     assert {"m2": "its scrape failed (up is not 1)"} in [round_.failed for round_ in witness.rounds[-3:]]

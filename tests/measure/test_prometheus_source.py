@@ -12,11 +12,11 @@ from virtual_time import VirtualLoop
 
 from meshkit_chaos.journal import events as ev
 from meshkit_chaos.measure.loopback_server import HttpResponse, Request
-from meshkit_chaos.promql import NoData, evaluator, make_labels, parser, to_single_number
+from meshkit_chaos.promql import NoData, evaluate, make_labels, parse, to_single_number
 from meshkit_chaos.slo import Duration
 
 PHASES = {"a": 100, "b": 350, "c": 600}
-QUERY = parser("sum(leads)")
+QUERY = parse("sum(leads)")
 
 
 @pytest.fixture
@@ -44,7 +44,7 @@ def test_each_scrape_makes_a_round_at_its_true_time(loop: VirtualLoop) -> None:
             assert abs(time % SECOND - PHASES[member] * MS) < 3 * MS
         assert round_.start <= min(time for _, time in up) <= round_.tick <= round_.end
         assert round_.tick - round_.start < 1.01 * SECOND
-        assert to_single_number(evaluator(QUERY, seen.recorder, round_.tick), text=QUERY.text) == 1
+        assert to_single_number(evaluate(QUERY, seen.recorder, round_.tick), text=QUERY.text) == 1
 
 
 @pytest.mark.parametrize("ahead_s", [-90, -0.3, 0, 0.3, 3600])
@@ -69,7 +69,7 @@ def test_a_failed_scrape_is_a_failed_member_and_staleness(loop: VirtualLoop) -> 
     assert {tuple(round_.failed.items()) for round_ in failed} == {(("a", "its scrape failed (up is not 1)"),)}
     assert failed[-1].tick - failed[0].tick == pytest.approx(2.5 * SECOND, abs=10 * MS), "until it is scraped again"
     for round_ in failed:
-        assert to_single_number(evaluator(QUERY, seen.recorder, round_.tick), text=QUERY.text) == 0
+        assert to_single_number(evaluate(QUERY, seen.recorder, round_.tick), text=QUERY.text) == 0
     assert seen.rounds[-1].failed == {}
 
 
@@ -97,8 +97,8 @@ def test_other_meshes_on_the_same_server_are_left_out(loop: VirtualLoop) -> None
     mesh = ScrapedMesh(loop, phases={**PHASES, "elsewhere": 800})
     seen = watch(loop, mesh, seconds=6, members=tuple(PHASES), query="count(leads)")
     assert seen.rounds
-    query = parser("count(leads)")
-    assert {to_single_number(evaluator(query, seen.recorder, round_.tick), text="") for round_ in seen.rounds} == {3.0}
+    query = parse("count(leads)")
+    assert {to_single_number(evaluate(query, seen.recorder, round_.tick), text="") for round_ in seen.rounds} == {3.0}
     assert not seen.problems(), "others on a shared server are no problem"
 
 
@@ -112,9 +112,7 @@ def test_what_no_member_exports_is_read_from_whoever_does(loop: VirtualLoop) -> 
             await asyncio.sleep(1)
 
     seen = watch(loop, mesh, seconds=12, query="job:leads:sum", meanwhile=rule)
-    values = [
-        to_single_number(evaluator(parser("job:leads:sum"), seen.recorder, round_.tick), text="") for round_ in seen.rounds
-    ]
+    values = [to_single_number(evaluate(parse("job:leads:sum"), seen.recorder, round_.tick), text="") for round_ in seen.rounds]
     assert isinstance(values[1], float)
     assert isinstance(values[-1], NoData)
 
@@ -228,7 +226,7 @@ def test_a_metric_that_is_not_there_is_told_with_near_names(loop: VirtualLoop) -
     mesh = ScrapedMesh(loop, phases=PHASES)
     seen = watch(loop, mesh, seconds=6, query="sum(leds)")
     assert [(missing.metric, missing.near) for missing in seen.noted(ev.MetricMissing)] == [("leds", ("leads",))]
-    value = to_single_number(evaluator(parser("sum(leds)"), seen.recorder, seen.rounds[-1].tick), text="sum(leds)")
+    value = to_single_number(evaluate(parse("sum(leds)"), seen.recorder, seen.rounds[-1].tick), text="sum(leds)")
     assert isinstance(value, NoData)
 
 

@@ -18,7 +18,7 @@ from meshkit_chaos.journal.sample_blocks import decode_block, encode_block, join
 from meshkit_chaos.journal.samples import Round
 from meshkit_chaos.measure import Sampler, build_metric_filter, unique_probes
 from meshkit_chaos.measure import parse_page as read_page
-from meshkit_chaos.promql import evaluator, is_stale, parser
+from meshkit_chaos.promql import evaluate, is_stale, parse
 from meshkit_chaos.slo import Band, Check, CheckResult, Duration, Indicator, IndicatorKind, Probe, TcpCheck
 
 T = TypeVar("T")
@@ -136,7 +136,7 @@ def test_what_is_recorded_reads_the_same_later() -> None:
     assert block is not None
     samples = join_blocks([decode_block(encode_block(block))])
     assert set(samples.series) == {"leader", "up"}
-    assert evaluator(parser(LEADERS), samples, reading.tick) == evaluator(parser(LEADERS), sampler.recorder, reading.tick)
+    assert evaluate(parse(LEADERS), samples, reading.tick) == evaluate(parse(LEADERS), sampler.recorder, reading.tick)
 
 
 def probing(loop: Clock, *, check: Any = fine, **options: Any) -> tuple[Sampler, Indicator]:
@@ -240,10 +240,10 @@ def test_an_error_of_a_follower_is_not_swallowed() -> None:
 
 def test_queries_say_what_is_wanted() -> None:
     """The names that queries read are kept; a selector without a name keeps everything."""
-    some = build_metric_filter([parser("sum(a) + rate(b[1m])"), parser("c")])
+    some = build_metric_filter([parse("sum(a) + rate(b[1m])"), parse("c")])
     page = b"a 1\nb 2\nc 3\nd 4\n"
     assert [value for _, value in read_page(page, some).samples] == [1, 2, 3]
-    assert len(read_page(page, build_metric_filter([parser('sum({job="a"})')])).samples) == 4
+    assert len(read_page(page, build_metric_filter([parse('sum({job="a"})')])).samples) == 4
 
 
 @pytest.mark.parametrize(
@@ -252,7 +252,7 @@ def test_queries_say_what_is_wanted() -> None:
 )
 def test_names_in_quotes_are_asked_for_where_a_query_has_them(query: str, asked: bool) -> None:
     """Exporters write names of Prometheus 3 with their dots only for who asks; other queries know them without."""
-    assert build_metric_filter([parser(query)]).any_names is asked
+    assert build_metric_filter([parse(query)]).any_names is asked
 
 
 def test_probes_have_names_of_their_own(golden) -> None:

@@ -12,8 +12,8 @@ import yaml
 from project_sources import shipped
 
 from meshkit_chaos.cli.app import run
-from meshkit_chaos.pipelines.parsing import read_definition
-from meshkit_chaos.pipelines.platforms.table import PLATFORMS
+from meshkit_chaos.pipelines.parser import read_definition
+from meshkit_chaos.pipelines.platforms.registry import PLATFORMS
 from meshkit_chaos.scenario.load import load_scenarios
 from meshkit_chaos.scenario.to_yaml import scenario_to_yaml
 from meshkit_chaos.slo import Form

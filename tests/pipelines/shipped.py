@@ -11,9 +11,9 @@ from typing import Any
 import yaml
 from msgspec import structs
 
-from meshkit_chaos.pipelines.platforms.table import PLATFORMS
+from meshkit_chaos.pipelines.generator import definitions
+from meshkit_chaos.pipelines.platforms.registry import PLATFORMS
 from meshkit_chaos.pipelines.settings import Cluster, PipelineSettings, checked
-from meshkit_chaos.pipelines.writing import definitions
 
 ROOT = Path(__file__).resolve().parents[2]
 ACTION = "action.yml"

@@ -9,8 +9,8 @@ import pytest
 
 from meshkit_chaos.cli.app import run
 from meshkit_chaos.judge.verdict import EnvironmentName, InvocationVerdict, Repetition, VerdictName
-from meshkit_chaos.pipelines.announcing import announcements
-from meshkit_chaos.pipelines.platforms.table import PLATFORMS
+from meshkit_chaos.pipelines.ci_annotations import announcements
+from meshkit_chaos.pipelines.platforms.registry import PLATFORMS
 
 SIMULATED = Path(__file__).resolve().parents[2] / "src/meshkit_chaos/starter/simulated-mesh.yaml"
 SCENARIOS = Path(__file__).resolve().parents[2] / "src/meshkit_chaos/demo/chaos-scenarios.yaml"

@@ -9,8 +9,8 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from meshkit_chaos.errors import DocumentError
-from meshkit_chaos.pipelines.false_greens import false_greens, runs_chaos
-from meshkit_chaos.pipelines.parsing import read_definition
+from meshkit_chaos.pipelines.false_green_checks import false_greens, runs_chaos
+from meshkit_chaos.pipelines.parser import read_definition
 from thoroughness import examples
 
 KEYS = st.sampled_from(

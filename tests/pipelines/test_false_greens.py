@@ -8,10 +8,10 @@ import pytest
 from shipped import own_files, users_files
 
 from meshkit_chaos.errors import DocumentError
-from meshkit_chaos.pipelines.false_greens import false_greens, runs_chaos
-from meshkit_chaos.pipelines.parsing import read_definition
-from meshkit_chaos.pipelines.pins import PINS
-from meshkit_chaos.pipelines.rules import RULES
+from meshkit_chaos.pipelines.action_pins import PINS
+from meshkit_chaos.pipelines.check_rules import RULES
+from meshkit_chaos.pipelines.false_green_checks import false_greens, runs_chaos
+from meshkit_chaos.pipelines.parser import read_definition
 
 NIGHTLY = ".github/workflows/chaos-nightly.yml"
 RELEASE = ".github/workflows/chaos-release-gate.yml"

@@ -16,7 +16,7 @@ from served import served
 
 from meshkit_chaos.campaign.results import read_results
 from meshkit_chaos.cli.app import run
-from meshkit_chaos.pipelines.pins import PINS
+from meshkit_chaos.pipelines.action_pins import PINS
 
 pytestmark = [pytest.mark.slow, pytest.mark.lab, pytest.mark.timeout(1500)]
 LAB = "src/meshkit_chaos/demo/etcd-lab.yaml"

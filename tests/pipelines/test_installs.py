@@ -8,8 +8,8 @@ import re
 import pytest
 from shipped import ROOT
 
-from meshkit_chaos.pipelines.foreign_code import foreign_code
-from meshkit_chaos.pipelines.parsing import read_definition
+from meshkit_chaos.pipelines.parser import read_definition
+from meshkit_chaos.pipelines.untrusted_code import foreign_code
 
 COMMIT, DIGEST = "5" * 40, "a" * 64
 MINE, PUBLIC = "https://index.example/simple", "https://pypi.org/simple"

@@ -6,7 +6,7 @@ import pytest
 from shipped import USERS, users_files
 
 from meshkit_chaos.pipelines.definition import Definition, text_of
-from meshkit_chaos.pipelines.parsing import read_definition
+from meshkit_chaos.pipelines.parser import read_definition
 
 TELLING = {"tell", "chaos_tell", "chaos-tell"}
 SHOWING = {"dashboard", "pages"}

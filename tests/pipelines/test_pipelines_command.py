@@ -14,7 +14,7 @@ import pytest
 from shipped import ACTION, ROOT, own_files, parsed
 
 from meshkit_chaos.cli.app import run
-from meshkit_chaos.pipelines.pins import PINS
+from meshkit_chaos.pipelines.action_pins import PINS
 
 INIT = ("pipelines", "init", "github", "--env", "etcd-lab.yaml")
 

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 from shipped import CLUSTERS, own_files, users_files
 
-from meshkit_chaos.pipelines.pins import PINS
+from meshkit_chaos.pipelines.action_pins import PINS
 
 pytestmark = pytest.mark.slow
 _ZIZMOR = ("--offline", "--no-progress", "--quiet", f"--config={Path(__file__).parent / 'zizmor.yml'}")

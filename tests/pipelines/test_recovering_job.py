@@ -12,9 +12,9 @@ import pytest
 from file_mesh import FileMesh
 from shipped import parsed
 
-from meshkit_chaos.pipelines.platforms.table import PLATFORMS
+from meshkit_chaos.pipelines.generator import definitions
+from meshkit_chaos.pipelines.platforms.registry import PLATFORMS
 from meshkit_chaos.pipelines.settings import PipelineSettings
-from meshkit_chaos.pipelines.writing import definitions
 
 SETTINGS = PipelineSettings(file="scenarios.yaml", environments=("env.yaml",), command="", allow_commands=True)
 

@@ -13,8 +13,8 @@ from github_jobs import Forge, Steps
 from shipped import ROOT, own_files, parsed, users_files
 
 from meshkit_chaos.cli.app import run
-from meshkit_chaos.pipelines.false_greens import false_greens
-from meshkit_chaos.pipelines.parsing import read_definition
+from meshkit_chaos.pipelines.false_green_checks import false_greens
+from meshkit_chaos.pipelines.parser import read_definition
 
 GATE = ".github/workflows/chaos-release-gate.yml"
 TELL = ".github/workflows/chaos-tell.yml"

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from meshkit_chaos.pipelines.scripts import calls, swallowed
+from meshkit_chaos.pipelines.script_exit_codes import calls, swallowed
 
 LOST = {
     "or true": "meshkit-chaos run || true",

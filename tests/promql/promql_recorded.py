@@ -6,7 +6,7 @@ import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
-from meshkit_chaos.promql import EvaluationSettings, Series, Vector, evaluator, make_labels, parser
+from meshkit_chaos.promql import EvaluationSettings, Series, Vector, evaluate, make_labels, parse
 
 SECOND = 10**9
 Points = Sequence[tuple[float, float]]
@@ -38,7 +38,7 @@ def every(interval: float, values: Sequence[float], *, start: float = 0) -> list
 
 def ask(text: str, storage: Recorded, at: float, settings: EvaluationSettings | None = None) -> float | dict[str, float]:
     """The value at ``at`` seconds: a number for a scalar, else values by ``a=1,b=2`` (name first where it is kept)."""
-    value = evaluator(parser(text), storage, round(at * SECOND), settings or EvaluationSettings())
+    value = evaluate(parse(text), storage, round(at * SECOND), settings or EvaluationSettings())
     if not isinstance(value, Vector):
         return value.value
     out = {}

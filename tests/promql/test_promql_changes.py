@@ -9,12 +9,12 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from meshkit_chaos.journal.samples import Samples
-from meshkit_chaos.promql import EvaluationSettings, Evaluator, make_labels, parser
+from meshkit_chaos.promql import EvaluationSettings, Evaluator, make_labels, parse
 from meshkit_chaos.promql.change_cache import ChangeCache
 from meshkit_chaos.promql.series import STALE, Series
 
 SAMPLES = st.dictionaries(st.integers(0, 12), st.sampled_from([1.0, 1.0, 0.0, -0.0, math.nan, STALE]))
-QUERY = parser("min(a)")
+QUERY = parse("min(a)")
 
 
 def recorded(*members: dict[int, float]) -> Samples:

@@ -16,12 +16,12 @@ from meshkit_chaos.promql import (
     Vector,
     describe_default_value,
     describe_filtering_comparison,
-    evaluator,
+    evaluate,
     explain_never_bad,
     explain_never_good,
     format_labels,
     max_lookback_ns,
-    parser,
+    parse,
     range_windows,
     returns_at_most_one_series,
     to_single_number,
@@ -51,7 +51,7 @@ from meshkit_chaos.slo import Band
 )
 def test_objectives_that_cannot_fail(query: str, band: str) -> None:
     """A filter whose survivors are all in the band turns every bad case into nothing."""
-    said = explain_never_bad(parser(query), Band.parse(band))
+    said = explain_never_bad(parse(query), Band.parse(band))
     assert said is not None
     assert said.startswith("this objective cannot fail: ")
 
@@ -72,33 +72,33 @@ def test_objectives_that_cannot_fail(query: str, band: str) -> None:
 )
 def test_objectives_that_can_fail(query: str, band: str) -> None:
     """No sound objective is called impossible."""
-    assert explain_never_bad(parser(query), Band.parse(band)) is None
+    assert explain_never_bad(parse(query), Band.parse(band)) is None
 
 
 def test_objectives_that_cannot_hold() -> None:
     """``absent(x) == 0`` and ``count(x == 0) == 0`` are never good: their good case is nothing at all."""
-    assert explain_never_good(parser("absent(x)"), Band.parse("== 0")) is not None
-    assert explain_never_good(parser("count(x == 0)"), Band.parse("== 0")) is not None
-    assert explain_never_good(parser("x == 1"), Band.parse("== 0")) is not None
-    assert explain_never_good(parser("x == bool 0"), Band.parse("== 0")) is None
-    assert explain_never_good(parser("x"), Band.parse("== 0")) is None
+    assert explain_never_good(parse("absent(x)"), Band.parse("== 0")) is not None
+    assert explain_never_good(parse("count(x == 0)"), Band.parse("== 0")) is not None
+    assert explain_never_good(parse("x == 1"), Band.parse("== 0")) is not None
+    assert explain_never_good(parse("x == bool 0"), Band.parse("== 0")) is None
+    assert explain_never_good(parse("x"), Band.parse("== 0")) is None
 
 
 def test_filters_are_described() -> None:
     """A comparison without bool on top is named; with bool, inside an aggregation or between numbers it is not."""
     for text in ("x == 0", "x > y", "(x != 1) and y", "x <= 1 unless y"):
-        assert "without bool" in (describe_filtering_comparison(parser(text)) or ""), text
+        assert "without bool" in (describe_filtering_comparison(parse(text)) or ""), text
     for text in ("x", "x == bool 0", "count(x == 0)", "1 == bool 1", "y and (x == 0)"):
-        assert describe_filtering_comparison(parser(text)) is None, text
+        assert describe_filtering_comparison(parse(text)) is None, text
 
 
 def test_values_out_of_nothing_are_described() -> None:
     """``or vector(0)`` and queries without a series are no evidence."""
-    assert describe_default_value(parser("sum(x) or vector(0)")) is not None
-    assert describe_default_value(parser("1 - (sum(x) or on () vector(0))")) is not None
-    assert describe_default_value(parser("vector(1)")) is not None
-    assert describe_default_value(parser("x or y")) is None
-    assert describe_default_value(parser("sum(x) + 1")) is None
+    assert describe_default_value(parse("sum(x) or vector(0)")) is not None
+    assert describe_default_value(parse("1 - (sum(x) or on () vector(0))")) is not None
+    assert describe_default_value(parse("vector(1)")) is not None
+    assert describe_default_value(parse("x or y")) is None
+    assert describe_default_value(parse("sum(x) + 1")) is None
 
 
 @pytest.mark.parametrize(
@@ -127,7 +127,7 @@ def test_values_out_of_nothing_are_described() -> None:
 )
 def test_surely_one_element(text: str) -> None:
     """Where the shape of the query admits one element at most, that is seen."""
-    assert returns_at_most_one_series(parser(text))
+    assert returns_at_most_one_series(parse(text))
 
 
 @pytest.mark.parametrize(
@@ -147,17 +147,17 @@ def test_surely_one_element(text: str) -> None:
 )
 def test_perhaps_several_elements(text: str) -> None:
     """Where several are possible, nothing is promised."""
-    assert not returns_at_most_one_series(parser(text))
+    assert not returns_at_most_one_series(parse(text))
 
 
 def test_windows_and_reach() -> None:
     """Windows are listed outermost first; reach adds nested windows, offsets and the lookback."""
-    query = parser("max_over_time(rate(x[1m])[5m:10s] offset 30s) + y")
+    query = parse("max_over_time(rate(x[1m])[5m:10s] offset 30s) + y")
     assert range_windows(query) == (300 * SECOND, 60 * SECOND)
     assert max_lookback_ns(query) == (30 + 300 + 60) * SECOND
-    assert max_lookback_ns(parser("x offset 1m")) == 360 * SECOND
-    assert max_lookback_ns(parser("x"), EvaluationSettings(lookback_ns=7)) == 7
-    assert max_lookback_ns(parser("time()")) == 0
+    assert max_lookback_ns(parse("x offset 1m")) == 360 * SECOND
+    assert max_lookback_ns(parse("x"), EvaluationSettings(lookback_ns=7)) == 7
+    assert max_lookback_ns(parse("time()")) == 0
 
 
 @pytest.mark.parametrize("number", [math.nan, math.inf, -math.inf])
@@ -181,7 +181,7 @@ def test_an_empty_result_is_no_data() -> None:
 def test_many_series_are_named_with_a_way_out(golden) -> None:
     """All label sets are carried, the differing label is named, and an aggregation is suggested."""
     data = recorded({'x{m="a",z="1"}': [(0, 1)], 'x{m="b",z="1"}': [(0, 1)]})
-    found = to_single_number(evaluator(parser("x"), data, 0), text="x")
+    found = to_single_number(evaluate(parse("x"), data, 0), text="x")
     assert isinstance(found, ManySeries)
     assert isinstance(found, NoData)
     assert len(found.labels) == 2

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 import pytest
 from prometheus_server import Answer, PrometheusServer
 
-from meshkit_chaos.promql import STALE, EvaluationError, EvaluationSettings, Series, Vector, evaluator, make_labels, parser
+from meshkit_chaos.promql import STALE, EvaluationError, EvaluationSettings, Series, Vector, evaluate, make_labels, parse
 
 pytestmark = [
     pytest.mark.slow,
@@ -279,7 +279,7 @@ def server(tmp_path_factory: pytest.TempPathFactory, recorded: Recorded) -> Iter
 
 def ours(text: str, recorded: Recorded, at_ns: int) -> Answer:
     try:
-        value = evaluator(parser(text), recorded, at_ns, CLOSED)
+        value = evaluate(parse(text), recorded, at_ns, CLOSED)
     except EvaluationError:
         return None
     return {sample.labels: sample.value for sample in value.samples} if isinstance(value, Vector) else value.value

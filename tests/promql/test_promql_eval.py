@@ -7,8 +7,7 @@ import math
 import pytest
 from promql_recorded import SECOND, ask, every, recorded, series
 
-from meshkit_chaos.promql import STALE, EvaluationError, EvaluationSettings, Evaluator, Scalar, Series, Vector, parser
-from meshkit_chaos.promql import evaluator as evaluate
+from meshkit_chaos.promql import STALE, EvaluationError, EvaluationSettings, Evaluator, Scalar, Series, Vector, evaluate, parse
 
 CLOSED = EvaluationSettings(range_boundaries="closed")
 NAN, INF = math.nan, math.inf
@@ -154,7 +153,7 @@ def test_vectors(text: str, result: dict[str, float]) -> None:
 def test_ambiguity_is_an_error(text: str, said: str) -> None:
     """Where Prometheus refuses, so does this, and both label sets are shown."""
     with pytest.raises(EvaluationError, match=said):
-        evaluate(parser(text), MESH, 600 * SECOND)
+        evaluate(parse(text), MESH, 600 * SECOND)
 
 
 def test_an_empty_side_matches_nothing_and_refuses_nothing() -> None:
@@ -321,14 +320,14 @@ class Growing:
 def test_an_evaluator_follows_a_growing_storage() -> None:
     """What it remembers of matching never hides new samples or new series."""
     storage = Growing()
-    evaluator = Evaluator(parser('sum(x{m=~"a|b"})'))
+    evaluator = Evaluator(parse('sum(x{m=~"a|b"})'))
     assert evaluator.at(storage, 0) == Vector(())
     storage.all.append(series('x{m="a"}', [(0, 1)]))
-    assert evaluator.at(storage, 1) == evaluate(parser("vector(1)"), storage, 0)
+    assert evaluator.at(storage, 1) == evaluate(parse("vector(1)"), storage, 0)
     storage.all[0] = series('x{m="a"}', [(0, 1), (1, 5)])
     storage.all.append(series('x{m="b"}', [(0, 2)]))
     storage.all.append(series('x{m="c"}', [(0, 100)]))
-    assert evaluator.at(storage, SECOND) == evaluate(parser("vector(7)"), storage, 0)
+    assert evaluator.at(storage, SECOND) == evaluate(parse("vector(7)"), storage, 0)
     storage.all = [series('x{m="c"}', [(0, 100)])]
     assert evaluator.at(storage, SECOND) == Vector(())
 
@@ -382,7 +381,7 @@ def test_work_is_bounded(golden) -> None:
 
 def test_a_scalar_query_gives_a_scalar() -> None:
     """``time()`` has no labels and always a value."""
-    assert evaluate(parser("time() * 2"), MESH, 5 * SECOND) == Scalar(10.0)
+    assert evaluate(parse("time() * 2"), MESH, 5 * SECOND) == Scalar(10.0)
 
 
 def test_settings_are_checked() -> None:
@@ -400,6 +399,6 @@ def test_settings_are_checked() -> None:
 def test_an_evaluator_that_is_kept_answers_as_a_new_one(text: str, settings: EvaluationSettings) -> None:
     """What it remembers hides no change: of a zero's sign, from NaN to stale, or that a sample has grown too old."""
     storage = recorded({"x": every(15, [1, 1, 0.0, -0.0, NAN, STALE, NAN, 2, 2])})
-    kept = Evaluator(parser(text), settings)
+    kept = Evaluator(parse(text), settings)
     for at in range(0, 480 * SECOND, 15 * SECOND):
         assert kept.number(storage, at) == Evaluator(kept.query, settings).number(storage, at)

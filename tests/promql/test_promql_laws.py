@@ -11,7 +11,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from promql_recorded import SECOND, Recorded, ask
 
-from meshkit_chaos.promql import STALE, EvaluationSettings, NoData, Series, evaluator, make_labels, parser, to_single_number
+from meshkit_chaos.promql import STALE, EvaluationSettings, NoData, Series, evaluate, make_labels, parse, to_single_number
 
 CLOSED = EvaluationSettings(range_boundaries="closed")
 _values = st.floats(-1e6, 1e6) | st.integers(0, 5).map(float)
@@ -107,8 +107,8 @@ def test_changes_and_resets_are_counted(values: list[float]) -> None:
 @given(_series(values=_values | _odd), st.floats(0, 1), _instants)
 def test_a_quantile_lies_between_the_extremes(data: Recorded, q: float, at: int) -> None:
     """A quantile of finite values is inside their range; the ends are the extremes."""
-    found = evaluator(parser(f"quantile({q}, x)"), data, at * SECOND)
-    values = [sample.value for sample in evaluator(parser("x"), data, at * SECOND).samples]
+    found = evaluate(parse(f"quantile({q}, x)"), data, at * SECOND)
+    values = [sample.value for sample in evaluate(parse("x"), data, at * SECOND).samples]
     if not values:
         assert isinstance(to_single_number(found), NoData)
     elif all(map(math.isfinite, values)):
@@ -134,7 +134,7 @@ def test_no_samples_never_become_a_number(data: Recorded, at: int) -> None:
         "topk(1, nothing)",
         "count(x > 0 and nothing)",
     ):
-        assert isinstance(to_single_number(evaluator(parser(text), data, at * SECOND)), NoData), text
+        assert isinstance(to_single_number(evaluate(parse(text), data, at * SECOND)), NoData), text
 
 
 @settings(deadline=None)

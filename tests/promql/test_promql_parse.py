@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from meshkit_chaos.promql import PromQLError, Query, UnsupportedPromQL, parser
+from meshkit_chaos.promql import PromQLError, Query, UnsupportedPromQL, parse
 from meshkit_chaos.promql.syntax_tree import Aggregation, Binary, Matching
 
 SECOND = 10**9
@@ -16,7 +16,7 @@ SECOND = 10**9
 
 def test_a_query_knows_its_selectors() -> None:
     """Name, matchers, range and offset of each selector can be read, and the names they need."""
-    query = parser('sum(rate(sent{a="1",b!~"x.*"}[5m] offset 1m)) / scalar(up offset 30s)')
+    query = parse('sum(rate(sent{a="1",b!~"x.*"}[5m] offset 1m)) / scalar(up offset 30s)')
     sent, up = query.selectors
     assert (sent.metric, sent.range_ns, sent.offset_ns) == ("sent", 300 * SECOND, 60 * SECOND)
     assert [str(matcher) for matcher in sent.matchers] == ['a="1"', 'b!~"x.*"']
@@ -28,48 +28,48 @@ def test_a_query_knows_its_selectors() -> None:
 def test_equal_texts_give_equal_queries() -> None:
     """Queries are values."""
     text = 'x{a=~"b|c"} == bool 1'
-    assert parser(text) == parser(text)
-    assert hash(parser(text)) == hash(parser(text))
+    assert parse(text) == parse(text)
+    assert hash(parse(text)) == hash(parse(text))
 
 
 def test_the_name_may_be_a_matcher() -> None:
     """``{__name__="x"}`` names the metric; a regular expression over names names none."""
-    assert parser('{__name__="x",a="b"}').metric_names == ("x",)
-    assert parser('{__name__=~"x|y"}').metric_names == ()
-    assert parser("x").plain_selector is not None
-    assert parser("x + 1").plain_selector is None
+    assert parse('{__name__="x",a="b"}').metric_names == ("x",)
+    assert parse('{__name__=~"x|y"}').metric_names == ()
+    assert parse("x").plain_selector is not None
+    assert parse("x + 1").plain_selector is None
 
 
 def test_raw_strings_and_comments() -> None:
     """Backslashes in a raw string stand for themselves; comments and brackets in strings do not count."""
-    assert parser(r"x{a=~`\d+`}").selectors[0].matchers[0].value == r"\d+"
-    assert parser('x{a=`q"t`}').selectors[0].matchers[0].value == 'q"t'
-    assert parser('x{a="(((#"} # ((( `').selectors[0].matchers[0].value == "(((#"
+    assert parse(r"x{a=~`\d+`}").selectors[0].matchers[0].value == r"\d+"
+    assert parse('x{a=`q"t`}').selectors[0].matchers[0].value == 'q"t'
+    assert parse('x{a="(((#"} # ((( `').selectors[0].matchers[0].value == "(((#"
 
 
 def test_precedence_is_that_of_prometheus() -> None:
     """``-2 ^ 2`` is -4 and ``2 ^ 3 ^ 2`` is 2 ^ 9, as the tree shows."""
-    root = parser("2 ^ 3 ^ 2").root
+    root = parse("2 ^ 3 ^ 2").root
     assert isinstance(root, Binary)
     assert isinstance(root.right, Binary)
 
 
 def test_matching_is_read() -> None:
     """on, ignoring, group_left and group_right reach the tree."""
-    root = parser("x * on (a) group_left (b) y").root
+    root = parse("x * on (a) group_left (b) y").root
     assert isinstance(root, Binary)
     assert root.matching == Matching("many-to-one", True, ("a",), ("b",))
-    root = parser("x - ignoring (a) group_right () y").root
+    root = parse("x - ignoring (a) group_right () y").root
     assert isinstance(root, Binary)
     assert root.matching == Matching("one-to-many", False, ("a",), ())
 
 
 def test_aggregation_without_a_clause_is_by_nothing() -> None:
     """``sum(x)`` and ``sum by () (x)`` are one query."""
-    root = parser("sum(x)").root
+    root = parse("sum(x)").root
     assert isinstance(root, Aggregation)
-    assert root == parser("sum by () (x)").root
-    assert root != parser("sum without () (x)").root
+    assert root == parse("sum by () (x)").root
+    assert root != parse("sum without () (x)").root
 
 
 @pytest.mark.parametrize(
@@ -96,7 +96,7 @@ def test_aggregation_without_a_clause_is_by_nothing() -> None:
 def test_outside_the_subset_is_refused_by_name(text: str, construct: str) -> None:
     """The message names the construct and says what to use instead."""
     with pytest.raises(UnsupportedPromQL, match="is not supported; ") as refused:
-        parser(text)
+        parse(text)
     assert construct in str(refused.value)
 
 
@@ -127,7 +127,7 @@ def test_outside_the_subset_is_refused_by_name(text: str, construct: str) -> Non
 def test_what_is_wrong_is_said(text: str, said: str) -> None:
     """A syntax error says what was found and what was expected."""
     with pytest.raises(PromQLError, match=said):
-        parser(text)
+        parse(text)
 
 
 @pytest.mark.parametrize(
@@ -147,7 +147,7 @@ def test_what_is_wrong_is_said(text: str, said: str) -> None:
 def test_hostile_text_is_an_error(text: str) -> None:
     """Long and deep text is refused before it can exhaust the parser's native stack."""
     with pytest.raises(PromQLError):
-        parser(text)
+        parse(text)
 
 
 def test_the_deepest_text_parses_on_a_small_stack() -> None:
@@ -156,10 +156,8 @@ def test_the_deepest_text_parses_on_a_small_stack() -> None:
     before = threading.stack_size(1024 * 1024)
     try:
         with pytest.raises(PromQLError, match="more than 100 operators"):
-            parser("+".join(["x"] * 102))
-        thread = threading.Thread(
-            target=lambda: done.append(parser("^".join(["x"] * 100) + "^" + "abs(" * 40 + "x" + ")" * 40))
-        )
+            parse("+".join(["x"] * 102))
+        thread = threading.Thread(target=lambda: done.append(parse("^".join(["x"] * 100) + "^" + "abs(" * 40 + "x" + ")" * 40)))
         thread.start()
         thread.join()
     finally:
@@ -172,7 +170,7 @@ def test_the_deepest_text_parses_on_a_small_stack() -> None:
 def test_any_text_is_a_query_or_an_error(text: str) -> None:
     """No text makes the parser raise anything but PromQLError."""
     try:
-        query = parser(text)
+        query = parse(text)
     except PromQLError:
         return
     assert query.kind in {"scalar", "vector"}

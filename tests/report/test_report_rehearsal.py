@@ -7,7 +7,7 @@ import xml.etree.ElementTree as ET
 from hypothesis import given
 from hypothesis import strategies as st
 
-from meshkit_chaos.campaign.rehearsal import Rehearsed, Untested
+from meshkit_chaos.campaign.scenario_tests import Rehearsed, Untested
 from meshkit_chaos.judge.verdict import Verdict
 from meshkit_chaos.report.scenario_test_results import (
     ScenarioTestReport,

@@ -8,7 +8,7 @@ from virtual_runs import described
 
 from meshkit_chaos.clock import ManualClock
 from meshkit_chaos.environments.kinds.simulated.environment import SimulatedEnvironment
-from meshkit_chaos.execution.targets import MACHINE, machine_of
+from meshkit_chaos.execution.run_targets import MACHINE, machine_of
 
 
 @pytest.mark.parametrize(

@@ -16,12 +16,12 @@ from pathlib import Path
 import httpx2
 
 from meshkit_chaos.campaign.campaign import Campaign, RunOf, run_campaign
-from meshkit_chaos.cli.outcome import show
+from meshkit_chaos.cli.verdict_output import show
 from meshkit_chaos.clock import Clock, ManualClock
 from meshkit_chaos.environments.kinds.simulated.environment import Misbehaviour, SimulatedEnvironment
 from meshkit_chaos.environments.virtual_time import VirtualClock, VirtualTimeLoop, run_in_virtual_time
 from meshkit_chaos.execution.reports import report_results
-from meshkit_chaos.execution.targets import sampler_for
+from meshkit_chaos.execution.run_targets import sampler_for
 from meshkit_chaos.faults import LeverName
 from meshkit_chaos.journal import events as ev
 from meshkit_chaos.journal.record import Record

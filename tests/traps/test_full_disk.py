@@ -10,7 +10,7 @@ import pytest
 from not_a_pass import check_not_a_pass
 from virtual_runs import Staged, concluded, invoke
 
-from meshkit_chaos.campaign.log import LOG, InvocationEnded, InvocationLog, InvocationStarted, read_log
+from meshkit_chaos.campaign.invocation_log import LOG, InvocationEnded, InvocationLog, InvocationStarted, read_log
 from meshkit_chaos.errors import JournalUnwritable
 from meshkit_chaos.journal import events as ev
 from meshkit_chaos.journal import store

@@ -14,11 +14,11 @@ from meshkit_chaos.campaign.results import read_results
 from meshkit_chaos.errors import UsageError
 from meshkit_chaos.execution.invocation import MAX_REPEAT, MAX_SEED, RunOptions, TargetOptions, chosen_seed
 from meshkit_chaos.execution.reports import ReportedResults
-from meshkit_chaos.gate.files import read_policy
 from meshkit_chaos.gate.git_commits import pin_subject
+from meshkit_chaos.gate.input_files import read_policy
 from meshkit_chaos.gate.release_candidate import Subject
 from meshkit_chaos.gate.release_check import Gate, check_release, file_sha256
-from meshkit_chaos.history.opening import HISTORY_VARIABLE, PLACE
+from meshkit_chaos.history.project_history import HISTORY_VARIABLE, PLACE
 from meshkit_chaos.input_files import POLICY, SCENARIOS, load_alone, load_checked
 from meshkit_chaos.plan import fault_steps
 from meshkit_chaos.slo import Duration

@@ -13,7 +13,7 @@ from meshkit_chaos.environments.state import STATE
 from meshkit_chaos.environments.syscalls import die_with_parent
 from meshkit_chaos.execution.invocation import NO_TIME, RunOptions, TargetOptions, run_scenarios
 from meshkit_chaos.execution.persistent_environments import deploy_persistent, stop_persistent
-from meshkit_chaos.execution.persistent_target import attach, waited
+from meshkit_chaos.execution.persistent_run_target import attach, waited
 from meshkit_chaos.input_files import load_environment_alone
 from meshkit_chaos.run.signals import latch_signals
 from meshkit_chaos.scenario.kinds.registry import is_deployed

@@ -100,7 +100,7 @@ def _exported(exposition: Path | None, live: str | None, target: str | None) -> 
         raise UsageError(f"{' and '.join(given)} cannot be used together", hint="use only one of them")
     if not given:
         return None
-    from meshkit_chaos.authoring.metric_pages import fetched_page, saved_page, target_pages  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.authoring.exported_metrics import fetched_page, saved_page, target_pages  # noqa: PLC0415  # start-up time
 
     if target is not None:
         return target_pages(target)
@@ -129,7 +129,7 @@ def _lint_one(file: Path, data: bytes, linting: _Linting, sources: dict[str, byt
 
         return load_routing(data, path=str(file), labels=labels_beside(file)).problems
     if "clusters" in keys:
-        from meshkit_chaos.pipelines.matrix import load_matrix  # noqa: PLC0415  # start-up time
+        from meshkit_chaos.pipelines.cluster_matrix import load_matrix  # noqa: PLC0415  # start-up time
 
         return load_matrix(data, path=str(file)).problems
     if "tests" in keys:
@@ -184,7 +184,7 @@ def _lint_scenarios(
     sources[str(place)] = read_document(place)
     described = load_environment(sources[str(place)], path=str(place))
     if exported is None and described.value is not None and described.value.metrics and described.value.metrics.exposition:
-        from meshkit_chaos.authoring.metric_pages import described_page  # noqa: PLC0415  # start-up time
+        from meshkit_chaos.authoring.exported_metrics import described_page  # noqa: PLC0415  # start-up time
 
         exported = described_page(described.value)
     checked = load_scenarios(

@@ -8,7 +8,7 @@ import tempfile
 from pathlib import Path
 from typing import Any
 
-from meshkit_chaos.campaign.proposing import Proposal
+from meshkit_chaos.campaign.proposed_tests import Proposal
 from meshkit_chaos.errors import UsageError
 from meshkit_chaos.execution.scenario_tests import load_test_document
 from meshkit_chaos.input_files import load_both, load_environment_alone, read_document, refused
@@ -127,7 +127,7 @@ def test_file_of(file: Path) -> Path:
 
 def _proposed(scenario: Scenario, described: EnvironmentDescription, shared: dict[str, Any]) -> Proposal:
     """Generate tests for a scenario by simulating it in a temporary directory."""
-    from meshkit_chaos.campaign.proposing import propose  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.campaign.proposed_tests import propose  # noqa: PLC0415  # start-up time
     from meshkit_chaos.execution.scenario_tests import short_lived_folder  # noqa: PLC0415  # start-up time
 
     with tempfile.TemporaryDirectory(dir=short_lived_folder(), prefix="meshkit-chaos-new-") as folder:

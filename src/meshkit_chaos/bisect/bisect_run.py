@@ -14,10 +14,10 @@ from meshkit_chaos.bisect.result_files import BisectResult
 from meshkit_chaos.bisect.trial_store import TrialStore
 from meshkit_chaos.bisect.trials import InjectionPoint
 from meshkit_chaos.campaign.campaign import write_derived
-from meshkit_chaos.campaign.selection import select
+from meshkit_chaos.campaign.scenario_selection import select
 from meshkit_chaos.errors import UsageError
-from meshkit_chaos.execution.targets import environment_class
-from meshkit_chaos.history.opening import open_history
+from meshkit_chaos.execution.run_targets import environment_class
+from meshkit_chaos.history.project_history import open_history
 from meshkit_chaos.input_files import load_both
 from meshkit_chaos.json_codec import encode_pretty
 from meshkit_chaos.logs import logger

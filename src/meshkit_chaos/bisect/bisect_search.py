@@ -20,7 +20,7 @@ from meshkit_chaos.bisect.trials import CommitTrial, with_limit
 from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.environments.secrets import Secrets
 from meshkit_chaos.errors import HistoryProblem
-from meshkit_chaos.execution.targets import environment_class
+from meshkit_chaos.execution.run_targets import environment_class
 from meshkit_chaos.logs import logger
 from meshkit_chaos.scenario.model import Scenario
 from meshkit_chaos.slo import Duration

@@ -17,7 +17,7 @@ from meshkit_chaos.bisect.git_repository import SourceRepository
 from meshkit_chaos.bisect.result_files import CompareResult
 from meshkit_chaos.bisect.trials import InjectionPoint
 from meshkit_chaos.campaign.campaign import write_derived
-from meshkit_chaos.campaign.selection import select
+from meshkit_chaos.campaign.scenario_selection import select
 from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.errors import ChaosError, EnvironmentBusy, UsageError
 from meshkit_chaos.input_files import MODULES, read_document

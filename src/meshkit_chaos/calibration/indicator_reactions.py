@@ -18,7 +18,7 @@ from meshkit_chaos.calibration.results import Reaction
 from meshkit_chaos.indicators import SCRAPE, IndicatorPoint, IndicatorTracker, JournalFacts, probes_by_name
 from meshkit_chaos.journal.record import FaultWindow, Record
 from meshkit_chaos.judge.indicator_series import missing_metrics_hint, sampling_interval
-from meshkit_chaos.promql import parser
+from meshkit_chaos.promql import parse
 from meshkit_chaos.promql.empty_results import explain_failed_matcher
 from meshkit_chaos.promql.label_view import PrometheusView
 from meshkit_chaos.promql.series_selection import Selection
@@ -147,7 +147,7 @@ def _describe_unmatched_selector(record: Record, indicator: Indicator) -> str:
     """Name the first selector of the query that matched no series in the whole run."""
     if misspelt := missing_metrics_hint(record, indicator.query):
         return misspelt
-    query = parser(indicator.query)
+    query = parse(indicator.query)
     view = PrometheusView(query, JournalFacts(record.entries).scrape_config)
     for selector in query.selectors:
         if not Selection(selector, view).matching_series(record.samples):

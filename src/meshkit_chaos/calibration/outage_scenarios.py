@@ -9,7 +9,7 @@ from msgspec import structs
 
 from meshkit_chaos.indicators import IndicatorTracker, probes_by_name
 from meshkit_chaos.plan import STEADY_STATE_TIMEOUT
-from meshkit_chaos.promql import parser, range_windows
+from meshkit_chaos.promql import parse, range_windows
 from meshkit_chaos.scenario.environment import EnvironmentDescription
 from meshkit_chaos.scenario.model import (
     BlastRadius,
@@ -80,7 +80,7 @@ def default_hold(file: ScenarioFile, environment: EnvironmentDescription) -> Dur
 
 def longest_window(indicator: Indicator) -> Duration:
     """Return the longest range window in the indicator's query; zero if it has none."""
-    return Duration(max(range_windows(parser(indicator.query)), default=0))
+    return Duration(max(range_windows(parse(indicator.query)), default=0))
 
 
 def _sampling_time(file: ScenarioFile, environment: EnvironmentDescription) -> Duration:

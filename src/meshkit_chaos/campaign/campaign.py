@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import Final, Protocol
 
 from meshkit_chaos import __version__
-from meshkit_chaos.campaign.log import (
+from meshkit_chaos.campaign.invocation_log import (
     AnnouncedScenario,
     InvocationEnded,
     InvocationLog,
@@ -23,7 +23,7 @@ from meshkit_chaos.campaign.log import (
     RunEnded,
     ScenarioRefused,
 )
-from meshkit_chaos.campaign.seeking import Search
+from meshkit_chaos.campaign.worst_offset_search import Search
 from meshkit_chaos.clock import Clock, ulid
 from meshkit_chaos.errors import CannotRun, ChaosError, EnvironmentDirty, JournalUnwritable
 from meshkit_chaos.journal import events as ev

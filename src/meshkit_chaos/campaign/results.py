@@ -9,7 +9,7 @@ from pathlib import Path
 from msgspec import structs
 
 from meshkit_chaos.campaign.campaign import RUNS, control_folder
-from meshkit_chaos.campaign.log import InvocationStarted, RunAnnounced, ScenarioRefused, read_log
+from meshkit_chaos.campaign.invocation_log import InvocationStarted, RunAnnounced, ScenarioRefused, read_log
 from meshkit_chaos.errors import JournalDamaged
 from meshkit_chaos.journal.record import Record
 from meshkit_chaos.journal.record_reader import read_record

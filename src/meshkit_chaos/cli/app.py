@@ -13,8 +13,8 @@ from typing import Final
 
 import click
 
-from meshkit_chaos.cli.agent_commands import guarded
-from meshkit_chaos.cli.groups import CommandGroup
+from meshkit_chaos.cli.ci_log_sanitizer import guarded
+from meshkit_chaos.cli.command_group import CommandGroup
 from meshkit_chaos.cli.verbosity import add_verbosity_options, logging_to_stderr
 from meshkit_chaos.errors import ChaosError, DocumentError
 from meshkit_chaos.exit_status import TRACEBACK_VARIABLE, log_internal_error, tracking_exit_status
@@ -29,10 +29,10 @@ _GROUPS: Final[dict[str, dict[str, tuple[str, str]]]] = {
     "Write scenarios": {
         "new": ("new", "Add a scenario and its tests to a scenario file."),
         "lint": ("lint", "Check scenario, test, environment, policy and override files."),
-        "test": ("rehearse", "Test scenarios against a simulated system, in virtual time."),
+        "test": ("test", "Test scenarios against a simulated system, in virtual time."),
         "plan": ("plan", "Show what a run would do, or why it cannot run."),
         "calibrate": ("calibrate", "Freeze and kill all members to find indicators that miss an outage."),
-        "list": ("listing", "List the available faults, or the scenarios of a file."),
+        "list": ("list", "List the available faults, or the scenarios of a file."),
         "rule": ("rule", "Explain a lint rule."),
         "schema": ("schema", "Print the JSON Schema of a file type, for editors."),
     },
@@ -42,8 +42,8 @@ _GROUPS: Final[dict[str, dict[str, tuple[str, str]]]] = {
         "recover": ("recover", "Roll back the faults that a crashed run left behind."),
     },
     "Inspect results": {
-        "report": ("records", "Regenerate the reports of stored runs."),
-        "judge": ("records", "Evaluate a stored run again."),
+        "report": ("judge_and_report", "Regenerate the reports of stored runs."),
+        "judge": ("judge_and_report", "Evaluate a stored run again."),
         "history": ("history", "Store, list, compare and synchronise the results of past runs."),
         "dashboard": ("dashboard", "Serve or export a dashboard of results and trends."),
     },
@@ -147,7 +147,7 @@ def _run(arguments: Sequence[str]) -> tuple[int, bool]:
 
 def _refused_by_the_system(error: OSError) -> int:
     """Log an operating system error and return the exit code. An error that the user cannot fix counts as internal."""
-    from meshkit_chaos.cli.system_problems import as_operators  # noqa: PLC0415  # only needed after an error
+    from meshkit_chaos.cli.os_errors import as_operators  # noqa: PLC0415  # only needed after an error
 
     told = as_operators(error)
     if told is None:

@@ -10,10 +10,10 @@ import click
 from meshkit_chaos.bisect.bisect_run import PAGE, BisectOptions, find_failed_night, run_bisect
 from meshkit_chaos.bisect.commit_runs import CommitOptions
 from meshkit_chaos.bisect.search_report import format_bisect_text
-from meshkit_chaos.cli.histories import HISTORY
+from meshkit_chaos.cli.history_options import HISTORY
 from meshkit_chaos.cli.options import ALLOW, ENVIRONMENT_FILE, FILE, FORMAT, OUT, SOURCE, VARS, json_text, pairs, window
 from meshkit_chaos.errors import UsageError
-from meshkit_chaos.history.opening import PLACE
+from meshkit_chaos.history.project_history import PLACE
 from meshkit_chaos.json_codec import to_plain_data
 from meshkit_chaos.logs import logger
 from meshkit_chaos.slo import Ratio

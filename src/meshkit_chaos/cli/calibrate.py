@@ -9,7 +9,7 @@ import msgspec
 
 from meshkit_chaos.calibration.outage_scenarios import OUTAGES, Outage
 from meshkit_chaos.calibration.text_report import format_calibration
-from meshkit_chaos.cli.histories import HISTORY
+from meshkit_chaos.cli.history_options import HISTORY
 from meshkit_chaos.cli.options import ALLOW, BUILT, ENVIRONMENT, FILE, FORMAT, VARS, duration, json_text, pairs
 from meshkit_chaos.errors import UsageError
 from meshkit_chaos.execution.calibration_run import run_calibration

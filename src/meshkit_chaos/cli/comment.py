@@ -16,12 +16,12 @@ from meshkit_chaos.bisect.comparison_report import format_comparison_markdown
 from meshkit_chaos.bisect.pull_request_comment import PullRequestClient
 from meshkit_chaos.bisect.result_files import BisectResult, CompareResult, parse_result_file
 from meshkit_chaos.bisect.ticket_comment import comment_on_ticket, find_failure_reports
-from meshkit_chaos.cli.histories import HISTORY
-from meshkit_chaos.cli.notify_channels import ROUTES_OPTION
+from meshkit_chaos.cli.history_options import HISTORY
+from meshkit_chaos.cli.notify_options import ROUTES_OPTION
 from meshkit_chaos.cli.options import FORMAT, json_text
 from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.errors import CannotRun, UsageError
-from meshkit_chaos.history.opening import open_history
+from meshkit_chaos.history.project_history import open_history
 from meshkit_chaos.input_files import read_document
 from meshkit_chaos.logs import add_redactor, logger
 from meshkit_chaos.measure.server_access import SourceSecrets

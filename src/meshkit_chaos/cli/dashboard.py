@@ -10,13 +10,13 @@ from typing import Any
 
 import click
 
-from meshkit_chaos.cli.gate_answer import LOG, POLICY_REF, SIGNERS
-from meshkit_chaos.cli.groups import CommandGroup
-from meshkit_chaos.cli.histories import placed
+from meshkit_chaos.cli.command_group import CommandGroup
+from meshkit_chaos.cli.gate_options import LOG, POLICY_REF, SIGNERS
+from meshkit_chaos.cli.history_options import placed
 from meshkit_chaos.cli.options import FORMAT, json_text
-from meshkit_chaos.dashboard.open_sources import sources
+from meshkit_chaos.dashboard.source_factory import sources
 from meshkit_chaos.errors import UsageError
-from meshkit_chaos.history.opening import open_history, open_project
+from meshkit_chaos.history.project_history import open_history, open_project
 from meshkit_chaos.logs import logger
 from meshkit_chaos.text_formatting import format_count
 
@@ -149,7 +149,7 @@ def serve_command(host: str, port: int, **options: Any) -> int:
 
     It also serves /metrics for Prometheus, /badge/…, /api/v1/… (described by /api/openapi.json), /evidence/… and /healthz.
     """
-    from meshkit_chaos.dashboard.server.serving import serve  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.dashboard.server.startup import serve  # noqa: PLC0415  # start-up time
 
     serve(host=host, port=port, **options)
     return 0

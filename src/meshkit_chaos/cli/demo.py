@@ -17,14 +17,14 @@ import msgspec
 
 from meshkit_chaos.campaign.results import Results
 from meshkit_chaos.cli.options import FORMAT, json_text
-from meshkit_chaos.cli.outcome import show
+from meshkit_chaos.cli.verdict_output import show
 from meshkit_chaos.durable_files import make_folders
 from meshkit_chaos.environments.kinds.process.member_specs import lab_folder
 from meshkit_chaos.errors import UsageError
 from meshkit_chaos.execution.invocation import carry_out, fresh_folder, new_campaign
 from meshkit_chaos.execution.progress import RunTeller, live_progress
 from meshkit_chaos.execution.reports import report_results
-from meshkit_chaos.execution.targets import MACHINE, DeployedPlace, RunTarget, SimulatedPlace
+from meshkit_chaos.execution.run_targets import MACHINE, DeployedPlace, RunTarget, SimulatedPlace
 from meshkit_chaos.input_files import SCENARIOS, load_both
 from meshkit_chaos.json_codec import decode
 from meshkit_chaos.logs import logger
@@ -90,7 +90,7 @@ def demo_command(
 
 def _history(folder: Path, *, nights: int, today: datetime | None, form: str) -> int:
     """Generate a history of simulated nightly runs in ``folder``, print the commands that display it, and return 0."""
-    from meshkit_chaos.demo_history.simulation import make_history  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.demo_history.generator import make_history  # noqa: PLC0415  # start-up time
 
     make_folders(folder)
     day = None if today is None else int(today.replace(tzinfo=UTC).timestamp()) * 10**9

@@ -6,8 +6,8 @@ from pathlib import Path
 
 import click
 
+from meshkit_chaos.cli.command_group import CommandGroup
 from meshkit_chaos.cli.env_rbac import rbac_command
-from meshkit_chaos.cli.groups import CommandGroup
 from meshkit_chaos.cli.options import ALLOW, BUILT, FORMAT, VARS, json_text, pairs
 from meshkit_chaos.environments.registry import list_environment_ids
 from meshkit_chaos.environments.state import EnvironmentState
@@ -18,7 +18,7 @@ from meshkit_chaos.execution.persistent_environments import (
     deploy_persistent,
     stop_persistent,
 )
-from meshkit_chaos.execution.persistent_target import attach
+from meshkit_chaos.execution.persistent_run_target import attach
 from meshkit_chaos.input_files import load_environment_alone
 from meshkit_chaos.logs import logger
 from meshkit_chaos.scenario.kinds.registry import is_deployed

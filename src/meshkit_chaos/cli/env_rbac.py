@@ -7,7 +7,7 @@ from pathlib import Path
 import click
 import yaml
 
-from meshkit_chaos.campaign.selection import select
+from meshkit_chaos.campaign.scenario_selection import select
 from meshkit_chaos.cli.options import ENVIRONMENT, FILE, FORMAT, TAGS, VARS, json_text, pairs
 from meshkit_chaos.environments.kinds.driver import load_driver
 from meshkit_chaos.environments.template_values import with_variables

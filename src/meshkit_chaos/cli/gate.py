@@ -9,16 +9,16 @@ from typing import TYPE_CHECKING
 
 import click
 
-from meshkit_chaos.cli.gate_answer import LOG, POLICY_REF, SIGNERS
-from meshkit_chaos.cli.gate_writing import override_command, revoke_command
-from meshkit_chaos.cli.groups import CommandGroup
-from meshkit_chaos.cli.histories import HISTORY, placed
+from meshkit_chaos.cli.command_group import CommandGroup
+from meshkit_chaos.cli.gate_options import LOG, POLICY_REF, SIGNERS
+from meshkit_chaos.cli.gate_override import override_command, revoke_command
+from meshkit_chaos.cli.history_options import HISTORY, placed
 from meshkit_chaos.cli.options import FORMAT, duration, json_text, pairs
 from meshkit_chaos.clock import SystemClock, iso
 from meshkit_chaos.errors import UsageError
-from meshkit_chaos.gate.files import forms, read_policy
+from meshkit_chaos.gate.input_files import forms, read_policy
 from meshkit_chaos.gate.release_check import Gate, check_release, file_sha256
-from meshkit_chaos.history.opening import open_history
+from meshkit_chaos.history.project_history import open_history
 from meshkit_chaos.input_files import POLICY
 from meshkit_chaos.json_codec import to_plain_data
 from meshkit_chaos.logs import logger

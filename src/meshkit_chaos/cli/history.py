@@ -8,17 +8,17 @@ from typing import Any, Final
 
 import click
 
-from meshkit_chaos.cli.groups import CommandGroup
-from meshkit_chaos.cli.histories import placed
+from meshkit_chaos.cli.command_group import CommandGroup
+from meshkit_chaos.cli.history_options import placed
 from meshkit_chaos.cli.options import FORMAT, json_text, pairs
 from meshkit_chaos.errors import ChaosError, UsageError
 from meshkit_chaos.execution.reports import derived_documents
-from meshkit_chaos.gate.files import decision_in
+from meshkit_chaos.gate.input_files import decision_in
 from meshkit_chaos.gate.stored_decisions import store_decision
 from meshkit_chaos.history.cluster_results import build_labels, cluster_of, deciding_result
 from meshkit_chaos.history.data_model import PastInvocation, PastScenario, ResultQuery
 from meshkit_chaos.history.evidence_files import INVOCATION_LOG
-from meshkit_chaos.history.opening import open_history
+from meshkit_chaos.history.project_history import open_history
 from meshkit_chaos.history.repository import History
 from meshkit_chaos.history.result_comparison import compare_results
 from meshkit_chaos.history.scenario_renames import apply_current_ids, current_ids, query_with_current_ids
@@ -48,8 +48,8 @@ class _Group(CommandGroup):
     """The ``history`` command group, which imports the subcommands of other modules on demand."""
 
     _more: Final = {
-        **dict.fromkeys(("export", "push", "pull"), "history_travel"),
-        **dict.fromkeys(("prune", "rebuild", "verify", "invalidate"), "history_care"),
+        **dict.fromkeys(("export", "push", "pull"), "history_transfer"),
+        **dict.fromkeys(("prune", "rebuild", "verify", "invalidate"), "history_maintenance"),
         "lease": "history_lease",
         "project": "history_project",
     }

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import click
 
-from meshkit_chaos.cli.groups import CommandGroup
-from meshkit_chaos.cli.histories import placed
+from meshkit_chaos.cli.command_group import CommandGroup
+from meshkit_chaos.cli.history_options import placed
 from meshkit_chaos.cli.options import FORMAT, duration, json_text
 from meshkit_chaos.errors import EnvironmentBusy
 from meshkit_chaos.execution.leases import take_lease, this_process
 from meshkit_chaos.history.environment_leases import Leases
-from meshkit_chaos.history.opening import open_history
+from meshkit_chaos.history.project_history import open_history
 from meshkit_chaos.history.project_identity import NO_PROJECT
 from meshkit_chaos.json_codec import to_plain_data
 from meshkit_chaos.slo import Duration

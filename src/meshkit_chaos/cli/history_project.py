@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import click
 
-from meshkit_chaos.cli.histories import placed
+from meshkit_chaos.cli.history_options import placed
 from meshkit_chaos.cli.options import FORMAT, json_text
 from meshkit_chaos.errors import UsageError
 from meshkit_chaos.history.locations import open_remote_store
-from meshkit_chaos.history.opening import open_history
+from meshkit_chaos.history.project_history import open_history
 from meshkit_chaos.history.project_identity import MAIN_AREA, NO_PROJECT, Project, active_entries, area_of
 from meshkit_chaos.history.project_registry import projects_in_index, projects_in_remote, register_in_index, register_in_remote
 from meshkit_chaos.report.history_text import align_columns

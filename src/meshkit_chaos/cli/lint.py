@@ -8,8 +8,8 @@ from pathlib import Path
 import click
 
 from meshkit_chaos.authoring.lint import lint_files
-from meshkit_chaos.cli.agent_commands import print_commands
 from meshkit_chaos.cli.app import USAGE
+from meshkit_chaos.cli.ci_log_sanitizer import print_commands
 from meshkit_chaos.cli.options import json_text
 from meshkit_chaos.config.problem_formatting import github_annotations, render_problems
 from meshkit_chaos.logs import logger

@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING, Final
 
 import click
 
-from meshkit_chaos.cli.groups import CommandGroup
-from meshkit_chaos.cli.histories import HISTORY
+from meshkit_chaos.cli.command_group import CommandGroup
+from meshkit_chaos.cli.history_options import HISTORY
 from meshkit_chaos.cli.options import ALLOW, FORMAT, VARS, json_text, pairs
 from meshkit_chaos.errors import UsageError
 from meshkit_chaos.execution.native_builds import BUILD_RESULT, build_binaries, read_built
@@ -176,7 +176,7 @@ def _binaries_of(given: str, history: str) -> dict[str, BinaryFacts | None]:
 def _released(subject: str, history: str) -> dict[str, BinaryFacts | None]:
     """Return the binaries of the newest run that has the subject label and recorded any. Raises UsageError if none did."""
     from meshkit_chaos.history.data_model import ResultQuery  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.history.opening import open_history  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.history.project_history import open_history  # noqa: PLC0415  # start-up time
 
     with open_history(history) as reader:
         results = reader.results(ResultQuery(subject=pairs([subject], option="THEN and NOW")))

@@ -9,14 +9,14 @@ from typing import TYPE_CHECKING, Final
 
 import click
 
-from meshkit_chaos.cli.agent_commands import print_commands
 from meshkit_chaos.cli.app import USAGE
-from meshkit_chaos.cli.groups import CommandGroup
-from meshkit_chaos.cli.histories import placed
-from meshkit_chaos.cli.notify_channels import ROUTES_OPTION, UNDELIVERED, entry_data
+from meshkit_chaos.cli.ci_log_sanitizer import print_commands
+from meshkit_chaos.cli.command_group import CommandGroup
+from meshkit_chaos.cli.history_options import placed
+from meshkit_chaos.cli.notify_options import ROUTES_OPTION, UNDELIVERED, entry_data
 from meshkit_chaos.cli.options import FORMAT, json_text
 from meshkit_chaos.errors import UsageError
-from meshkit_chaos.history.opening import open_history
+from meshkit_chaos.history.project_history import open_history
 from meshkit_chaos.input_files import labels_beside, read_document
 from meshkit_chaos.logs import logger
 from meshkit_chaos.notify.flush_outbox import keep_records
@@ -30,7 +30,7 @@ class _Group(CommandGroup):
     """The ``notify`` command group, which imports the subcommands of other modules on demand."""
 
     _more: Final = {
-        **dict.fromkeys(("send", "flush", "watch", "test"), "notify_sending"),
+        **dict.fromkeys(("send", "flush", "watch", "test"), "notify_send"),
         "preview": "notify_preview",
         "listen": "notify_listen",
         "init": "notify_init",

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 import click
 
-from meshkit_chaos.cli.notify_channels import ROUTES_OPTION
+from meshkit_chaos.cli.notify_options import ROUTES_OPTION
 from meshkit_chaos.cli.options import FORMAT
 from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.errors import UsageError

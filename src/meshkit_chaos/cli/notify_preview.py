@@ -13,13 +13,13 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from meshkit_chaos.cli.histories import placed
-from meshkit_chaos.cli.notify_channels import DECISION, OVERRIDES_OPTION, ROUTES_OPTION
+from meshkit_chaos.cli.history_options import placed
+from meshkit_chaos.cli.notify_options import DECISION, OVERRIDES_OPTION, ROUTES_OPTION
 from meshkit_chaos.cli.options import FORMAT, json_text
 from meshkit_chaos.errors import CannotRun, HistoryProblem, UsageError
-from meshkit_chaos.gate.files import decision_in
+from meshkit_chaos.gate.input_files import decision_in
 from meshkit_chaos.history.current_project import this_project
-from meshkit_chaos.history.opening import open_history
+from meshkit_chaos.history.project_history import open_history
 from meshkit_chaos.history.project_registry import UnknownProject
 from meshkit_chaos.json_codec import to_plain_data
 from meshkit_chaos.logs import logger

@@ -10,7 +10,7 @@ from typing import Any
 
 import click
 
-from meshkit_chaos.cli.agent_commands import harmless_json
+from meshkit_chaos.cli.ci_log_sanitizer import harmless_json
 from meshkit_chaos.errors import UsageError
 from meshkit_chaos.slo.quantities import Duration
 

@@ -9,13 +9,13 @@ from typing import Final
 
 import click
 
-from meshkit_chaos.cli.agent_commands import print_commands
 from meshkit_chaos.cli.app import USAGE
-from meshkit_chaos.cli.groups import CommandGroup
+from meshkit_chaos.cli.ci_log_sanitizer import print_commands
+from meshkit_chaos.cli.command_group import CommandGroup
 from meshkit_chaos.cli.options import FORMAT, json_text
 from meshkit_chaos.errors import DocumentError, Problem, UsageError
 from meshkit_chaos.logs import logger
-from meshkit_chaos.pipelines.platforms.table import PLATFORMS
+from meshkit_chaos.pipelines.platforms.registry import PLATFORMS
 from meshkit_chaos.pipelines.settings import PipelineSettings, checked
 from meshkit_chaos.text_formatting import format_count
 
@@ -182,8 +182,8 @@ def init_command(platform: str, folder: Path, force: bool, form: str, **given: o
 
     If a file already exists and you do not pass --force, the command names the file, writes nothing and exits with code 4.
     """
-    from meshkit_chaos.pipelines.setup.notes import notes  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.pipelines.writing import definitions  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.pipelines.generator import definitions  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.pipelines.setup.setup_notes import notes  # noqa: PLC0415  # start-up time
 
     ci = PLATFORMS[platform]
     if given["pages"] and ci.no_pages_hint:
@@ -264,9 +264,9 @@ def check_command(paths: tuple[Path, ...], form: str) -> int:
     """
     from meshkit_chaos.config.problem_formatting import github_annotations, render_problems  # noqa: PLC0415  # start-up time
     from meshkit_chaos.pipelines.definition import Definition  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.pipelines.false_greens import false_greens, runs_chaos  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.pipelines.false_green_checks import false_greens, runs_chaos  # noqa: PLC0415  # start-up time
     from meshkit_chaos.pipelines.job_roles import linked  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.pipelines.parsing import read_definition  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.pipelines.parser import read_definition  # noqa: PLC0415  # start-up time
 
     read: list[Definition] = []
     problems: list[Problem] = []
@@ -339,7 +339,7 @@ def publish_command(out: Path, to: str) -> int:
     from meshkit_chaos.campaign.results import read_results  # noqa: PLC0415  # start-up time
     from meshkit_chaos.execution.reports import write_documents  # noqa: PLC0415  # start-up time
     from meshkit_chaos.judge.exit_code import exit_code  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.pipelines.announcing import announcements  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.pipelines.ci_annotations import announcements  # noqa: PLC0415  # start-up time
     from meshkit_chaos.pipelines.leaked_secrets import withhold  # noqa: PLC0415  # start-up time
 
     results = read_results(out)

@@ -34,7 +34,7 @@ def plan_command(
 
     Exits with code 2 if a scenario cannot run.
     """
-    from meshkit_chaos.campaign.selection import select  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.campaign.scenario_selection import select  # noqa: PLC0415  # start-up time
     from meshkit_chaos.environments.kinds.driver import load_driver  # noqa: PLC0415  # start-up time
     from meshkit_chaos.plan import capabilities_of, make_plan  # noqa: PLC0415  # start-up time
     from meshkit_chaos.report.plan_timeline import timeline  # noqa: PLC0415  # start-up time

@@ -7,7 +7,7 @@ from typing import Final
 
 import click
 
-from meshkit_chaos.cli.histories import HISTORY
+from meshkit_chaos.cli.history_options import HISTORY
 from meshkit_chaos.cli.options import ALLOW, FORMAT, VARS, duration, json_text, pairs
 from meshkit_chaos.errors import (
     EnvironmentDirty,

@@ -6,8 +6,8 @@ from pathlib import Path
 
 import click
 
-from meshkit_chaos.campaign.sharding import Shard
-from meshkit_chaos.cli.histories import HISTORY
+from meshkit_chaos.campaign.shards import Shard
+from meshkit_chaos.cli.history_options import HISTORY
 from meshkit_chaos.cli.options import (
     ALLOW,
     BUILT,
@@ -23,7 +23,7 @@ from meshkit_chaos.cli.options import (
     stored_subject,
     window,
 )
-from meshkit_chaos.cli.outcome import show
+from meshkit_chaos.cli.verdict_output import show
 from meshkit_chaos.execution.invocation import (
     MAX_REPEAT,
     RunOptions,

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 
 import click
 
-from meshkit_chaos.cli.histories import HISTORY
+from meshkit_chaos.cli.history_options import HISTORY
 from meshkit_chaos.cli.options import ALLOW, FORMAT, VARS, duration, json_text, pairs
 from meshkit_chaos.execution.shrink_search import (
     FailedRun,
@@ -21,8 +21,8 @@ from meshkit_chaos.logs import logger
 from meshkit_chaos.run.signals import latch_signals
 
 if TYPE_CHECKING:
-    from meshkit_chaos.campaign.attempts import Attempts
-    from meshkit_chaos.campaign.shrinking import Shrunk
+    from meshkit_chaos.campaign.scenario_shrinker import Shrunk
+    from meshkit_chaos.campaign.shrink_attempts import Attempts
     from meshkit_chaos.plan import Plan
 
 SMALLEST = "smallest.yaml"
@@ -121,7 +121,7 @@ def _conclude(found: Shrunk, failed: FailedRun, attempts: Attempts, out: Path, *
 
     If the failure could not be reproduced, only a warning is logged.
     """
-    from meshkit_chaos.campaign.sequential import interval  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.campaign.failure_statistics import interval  # noqa: PLC0415  # start-up time
     from meshkit_chaos.scenario.to_yaml import scenario_to_yaml  # noqa: PLC0415  # start-up time
 
     if found.stopped:
@@ -167,7 +167,7 @@ def _aimed(plan: Plan) -> str:
 
 def _remarks(found: Shrunk, failed: FailedRun) -> list[str]:
     """Return the comment lines that head the reduced scenario file: its failure rate, seed and simplifications."""
-    from meshkit_chaos.campaign.sequential import rate_told  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.campaign.failure_statistics import rate_told  # noqa: PLC0415  # start-up time
 
     return [
         f"The smallest version of {failed.scenario.id} found that still misses {failed.objective}.",

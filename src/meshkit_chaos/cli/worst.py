@@ -9,13 +9,13 @@ from typing import Final
 
 import click
 
-from meshkit_chaos.campaign.seeking import Search, worst_strike
-from meshkit_chaos.cli.histories import HISTORY
+from meshkit_chaos.campaign.worst_offset_search import Search, worst_strike
+from meshkit_chaos.cli.history_options import HISTORY
 from meshkit_chaos.cli.options import ALLOW, ENVIRONMENT, FILE, FORMAT, SEED, VARS, pairs, window
-from meshkit_chaos.cli.outcome import show
+from meshkit_chaos.cli.verdict_output import show
 from meshkit_chaos.errors import UsageError
+from meshkit_chaos.execution.injection_offset_search import search_worst_offset
 from meshkit_chaos.execution.invocation import TargetOptions, chosen_seed
-from meshkit_chaos.execution.offset_search import search_worst_offset
 from meshkit_chaos.judge.verdict import InvocationVerdict
 from meshkit_chaos.logs import logger
 from meshkit_chaos.slo import Duration

@@ -11,9 +11,9 @@ from meshkit_chaos.calibration.runner import Calibration, calibrate
 from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.errors import UsageError
 from meshkit_chaos.execution.invocation import NO_TIME, TargetOptions, fresh_folder, lease_for
-from meshkit_chaos.execution.persistent_target import StandingPlace
+from meshkit_chaos.execution.persistent_run_target import StandingPlace
 from meshkit_chaos.execution.progress import live_progress
-from meshkit_chaos.execution.targets import RunTarget
+from meshkit_chaos.execution.run_targets import RunTarget
 from meshkit_chaos.exit_status import note_results_directory
 from meshkit_chaos.logs import add_redactor
 from meshkit_chaos.run.signals import latch_signals

@@ -14,20 +14,20 @@ from typing import Final
 
 from meshkit_chaos.campaign.campaign import Campaign, Listener, run_campaign
 from meshkit_chaos.campaign.ci_run import ci_run_url
-from meshkit_chaos.campaign.log import LOG
-from meshkit_chaos.campaign.selection import select
-from meshkit_chaos.campaign.sharding import Shard
+from meshkit_chaos.campaign.invocation_log import LOG
+from meshkit_chaos.campaign.scenario_selection import select
+from meshkit_chaos.campaign.shards import Shard
 from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.environments.registry import environment_folder, list_environment_ids
 from meshkit_chaos.errors import CannotRun, DocumentError, EnvironmentDirty, JournalUnwritable, UsageError
 from meshkit_chaos.execution.leases import HeldLease
 from meshkit_chaos.execution.native_builds import as_built, refuse_undeployed
-from meshkit_chaos.execution.persistent_target import StandingPlace, attach
+from meshkit_chaos.execution.persistent_run_target import StandingPlace, attach
 from meshkit_chaos.execution.progress import live_progress
 from meshkit_chaos.execution.reports import ReportedResults, report_results
-from meshkit_chaos.execution.targets import DeployedPlace, RunTarget, SimulatedPlace, Talk, environment_class
+from meshkit_chaos.execution.run_targets import DeployedPlace, RunTarget, SimulatedPlace, Talk, environment_class
 from meshkit_chaos.exit_status import note_results_directory
-from meshkit_chaos.history.opening import HISTORY_VARIABLE, PLACE
+from meshkit_chaos.history.project_history import HISTORY_VARIABLE, PLACE
 from meshkit_chaos.input_files import load_both, load_scenarios_for
 from meshkit_chaos.judge.verdict import InvocationVerdict
 from meshkit_chaos.logs import add_redactor, logger

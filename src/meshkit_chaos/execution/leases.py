@@ -21,7 +21,7 @@ from meshkit_chaos.campaign.campaign import Execute, RunOf
 from meshkit_chaos.clock import Clock, SystemClock
 from meshkit_chaos.errors import EnvironmentBusy, EnvironmentDirty, HistoryProblem
 from meshkit_chaos.history.environment_leases import DIRTY_PREFIX, RUN_PREFIX, Lease, Leases
-from meshkit_chaos.history.opening import open_history
+from meshkit_chaos.history.project_history import open_history
 from meshkit_chaos.history.project_identity import NO_PROJECT
 from meshkit_chaos.logs import logger
 from meshkit_chaos.plan import Plan

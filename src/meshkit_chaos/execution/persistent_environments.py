@@ -18,7 +18,7 @@ from meshkit_chaos.environments.state import hold_lease, load_open_run, load_qua
 from meshkit_chaos.errors import CannotRun, ChaosError, EnvironmentDirty, UsageError
 from meshkit_chaos.execution.environment_status import addresses_of
 from meshkit_chaos.execution.native_builds import as_built
-from meshkit_chaos.execution.targets import permitted
+from meshkit_chaos.execution.run_targets import permitted
 from meshkit_chaos.run.recovery import mark_recovered
 from meshkit_chaos.scenario.environment import EnvironmentDescription
 from meshkit_chaos.scenario.kinds.registry import is_deployed, is_virtual

@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Final
 
 from meshkit_chaos.campaign.campaign import RUNS
-from meshkit_chaos.campaign.log import LOG, InvocationStarted, read_log
+from meshkit_chaos.campaign.invocation_log import LOG, InvocationStarted, read_log
 from meshkit_chaos.campaign.results import left_dirty
 from meshkit_chaos.clock import SystemClock, boot_id
 from meshkit_chaos.environments.registry import environment_folder, list_environment_ids
@@ -32,7 +32,7 @@ from meshkit_chaos.errors import (
     JournalDamaged,
     UsageError,
 )
-from meshkit_chaos.execution.persistent_target import attach, waited
+from meshkit_chaos.execution.persistent_run_target import attach, waited
 from meshkit_chaos.journal import events as ev
 from meshkit_chaos.journal.record import fault_windows
 from meshkit_chaos.journal.store import JOURNAL

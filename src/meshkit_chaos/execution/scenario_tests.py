@@ -66,7 +66,7 @@ def _read_all(problems: tuple[Problem, ...], sources: dict[str, bytes]) -> dict[
 
 def run_test_file(document: TestDocument, *, strict: bool) -> ScenarioTestReport:
     """Run every test of a scenario test file, and return the results and the objectives that no test makes fail."""
-    from meshkit_chaos.campaign.rehearsal import rehearse, untested  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.campaign.scenario_tests import rehearse, untested  # noqa: PLC0415  # start-up time
     from meshkit_chaos.report.scenario_test_results import ScenarioTestReport  # noqa: PLC0415  # start-up time
 
     results = []

@@ -8,13 +8,13 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from meshkit_chaos.campaign.attempts import Attempts
 from meshkit_chaos.campaign.campaign import Campaign, Execute
-from meshkit_chaos.campaign.sequential import SequentialTest
-from meshkit_chaos.campaign.shrinking import Questions, Shrunk, shrink
+from meshkit_chaos.campaign.failure_statistics import SequentialTest
+from meshkit_chaos.campaign.scenario_shrinker import Questions, Shrunk, shrink
+from meshkit_chaos.campaign.shrink_attempts import Attempts
 from meshkit_chaos.errors import CannotRun, UsageError
 from meshkit_chaos.execution.invocation import lease_for
-from meshkit_chaos.execution.targets import RunTarget
+from meshkit_chaos.execution.run_targets import RunTarget
 from meshkit_chaos.journal import events as ev
 from meshkit_chaos.judge.verdict import Verdict
 from meshkit_chaos.logs import add_redactor, logger
@@ -167,7 +167,7 @@ def recorded_environment(started: ev.RunStarted) -> str:
 def _open(file: Path, where: str, variables: dict[str, str], *, allow: bool) -> RunTarget:
     """Open the environment for a scenario file as a run target, without progress output and without waiting."""
     from meshkit_chaos.execution.invocation import open_place  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.execution.targets import Talk  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.execution.run_targets import Talk  # noqa: PLC0415  # start-up time
     from meshkit_chaos.slo import Duration  # noqa: PLC0415  # start-up time
 
     return open_place(file, where, variables, Talk(), wait=Duration(0), allow=allow)[0]
@@ -175,7 +175,7 @@ def _open(file: Path, where: str, variables: dict[str, str], *, allow: bool) -> 
 
 def _reduced_to(failed: FailedRun, description: EnvironmentDescription) -> Scenario:
     """Return the failed run's scenario with only the missed objective. Raises CannotRun if that scenario is not valid."""
-    from meshkit_chaos.campaign.reducing import about_only  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.campaign.scenario_reductions import about_only  # noqa: PLC0415  # start-up time
 
     scenario = about_only(failed.scenario, failed.objective)
     if (problem := _unsound(scenario, description, admitted=None)) is not None:
@@ -210,7 +210,7 @@ def _unless(stopped: Callable[[], str], ask: Callable[[Scenario], bool]) -> Call
 
     This handles a signal that arrives between runs. The best result so far is kept.
     """
-    from meshkit_chaos.campaign.shrinking import Stopped  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.campaign.scenario_shrinker import Stopped  # noqa: PLC0415  # start-up time
 
     def asked(form: Scenario) -> bool:
         """Apply the wrapped predicate to a candidate scenario, or end the search if a stop was requested."""
@@ -245,7 +245,7 @@ def _soundness(scenario: Scenario, place: RunTarget, seed: int) -> Callable[[Sce
 
 def _attempts(failed: FailedRun, place: RunTarget, out: Path, *, execute: Execute, error: float, **limits: Any) -> Attempts:
     """Create the object that executes and records the runs of a shrink search in ``out``."""
-    from meshkit_chaos.campaign.attempts import Attempts, SearchStarted  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.campaign.shrink_attempts import Attempts, SearchStarted  # noqa: PLC0415  # start-up time
     from meshkit_chaos.clock import SystemClock  # noqa: PLC0415  # start-up time
 
     started = SearchStarted(
@@ -265,7 +265,7 @@ def _campaign(failed: FailedRun, place: RunTarget, out: Path, execute: Execute) 
     It reuses the failed run's seed and injection offset, so that only the system under test varies.
     """
     from meshkit_chaos.campaign.campaign import Campaign  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.execution.targets import environment_class  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.execution.run_targets import environment_class  # noqa: PLC0415  # start-up time
 
     return Campaign(
         out=out,
@@ -302,7 +302,7 @@ class _Told:
 
     def measured(self, failures: int, runs: int, test: SequentialTest | None) -> None:
         """Log the failure rate of the original scenario, and the statistical test that the search will use."""
-        from meshkit_chaos.campaign.sequential import rate_told  # noqa: PLC0415  # start-up time
+        from meshkit_chaos.campaign.failure_statistics import rate_told  # noqa: PLC0415  # start-up time
 
         logger.info(f"the original scenario: {rate_told(failures, runs)}")
         if test is not None:

@@ -143,7 +143,7 @@ def require_second_approver(file: Overrides, place: Path, log: Path | None) -> N
     The gate also counts deleted overrides, and would reject this one after it is merged.
     """
     from meshkit_chaos.gate.audit_log import GateLog, verify_log  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.gate.files import counted  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.gate.input_files import counted  # noqa: PLC0415  # start-up time
     from meshkit_chaos.gate.override_renewals import SECOND_APPROVER_FROM, snapshots_from_log  # noqa: PLC0415  # start-up time
     from meshkit_chaos.gate.overrides import has_second_approver  # noqa: PLC0415  # start-up time
 
@@ -160,7 +160,7 @@ def require_second_approver(file: Overrides, place: Path, log: Path | None) -> N
 
 def _protects() -> Callable[[str], bool]:
     """Return the test for protected branches from the local policy file, or the default test if it is unreadable."""
-    from meshkit_chaos.gate.files import read_policy  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.gate.input_files import read_policy  # noqa: PLC0415  # start-up time
     from meshkit_chaos.gate.policy import is_protected_branch  # noqa: PLC0415  # start-up time
 
     try:

@@ -12,9 +12,9 @@ from msgspec import Struct, structs
 from meshkit_chaos.campaign.ci_run import ci_run_url
 from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.errors import ChaosError, UsageError
-from meshkit_chaos.gate.files import forms, judged_file, read_file
+from meshkit_chaos.gate.input_files import forms, judged_file, read_file
 from meshkit_chaos.gate.renamed_repository import reject_renamed_repository
-from meshkit_chaos.history.opening import read_history
+from meshkit_chaos.history.project_history import read_history
 from meshkit_chaos.input_files import OVERRIDES
 from meshkit_chaos.json_codec import to_plain_data
 from meshkit_chaos.logs import logger

@@ -7,7 +7,7 @@ from typing import Final
 
 from meshkit_chaos.errors import HistoryProblem
 from meshkit_chaos.history.current_project import this_project
-from meshkit_chaos.history.opening import open_history
+from meshkit_chaos.history.project_history import open_history
 from meshkit_chaos.history.project_identity import NO_PROJECT, PROJECT_VARIABLE, active_entries
 
 _NEWEST: Final = 50

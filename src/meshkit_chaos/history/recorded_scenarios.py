@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from typing import Final
 
-from meshkit_chaos.campaign.log import InvocationStarted
+from meshkit_chaos.campaign.invocation_log import InvocationStarted
 from meshkit_chaos.errors import HistoryProblem
 from meshkit_chaos.history.data_model import RecordedScenarios
 from meshkit_chaos.history.evidence_bundles import unpack_bundle

@@ -12,7 +12,7 @@ from typing import Final
 import msgspec
 from msgspec import structs
 
-from meshkit_chaos.campaign.log import InvocationStarted
+from meshkit_chaos.campaign.invocation_log import InvocationStarted
 from meshkit_chaos.campaign.results import Results
 from meshkit_chaos.history.data_model import PastInvocation, PastObjective, PastRun, PastScenario, RunContext
 from meshkit_chaos.journal import events as ev

@@ -34,7 +34,7 @@ from meshkit_chaos.indicators.recording_rule_age import RuleAge
 from meshkit_chaos.indicators.round_completeness import ExportTracker, expected_absent_members, explain_incomplete_round
 from meshkit_chaos.indicators.sample_age import SampleAge
 from meshkit_chaos.journal.samples import Round, Samples
-from meshkit_chaos.promql import Evaluator, Labels, PromQLError, SeriesLike, Storage, parser
+from meshkit_chaos.promql import Evaluator, Labels, PromQLError, SeriesLike, Storage, parse
 from meshkit_chaos.promql.label_view import PrometheusView
 from meshkit_chaos.slo import Band, Duration, Goodness, Indicator, Probe
 
@@ -91,7 +91,7 @@ class IndicatorTracker:
         self._round_evaluator: _RoundEvaluator | None = None
         self._gaps: RangeGaps | None = None
         try:
-            self._query = parser(indicator.query)
+            self._query = parse(indicator.query)
         except PromQLError as error:
             self._parse_error = f"the query cannot be evaluated: {error}"
             return

@@ -10,7 +10,7 @@ from typing import Final
 from meshkit_chaos.indicators.assessment import Assessor
 from meshkit_chaos.indicators.round_completeness import format_by_cause
 from meshkit_chaos.journal.samples import Round
-from meshkit_chaos.promql import EvaluationSettings, Evaluator, Storage, label, parser
+from meshkit_chaos.promql import EvaluationSettings, Evaluator, Storage, label, parse
 from meshkit_chaos.promql.series_selection import latest_sample
 from meshkit_chaos.slo import Goodness, Indicator
 
@@ -54,7 +54,7 @@ class DurationBounds:
     """A check of whether uncertainty in probe durations, which include stalls and end at the timeout, changes a state."""
 
     def __init__(self, indicator: Indicator, settings: EvaluationSettings) -> None:
-        queries = {name: parser(indicator.query.replace(PROBE_DURATION, name)) for name in _DOUBTS}
+        queries = {name: parse(indicator.query.replace(PROBE_DURATION, name)) for name in _DOUBTS}
         self._assessors = {name: Assessor(indicator, Evaluator(query, settings)) for name, query in queries.items()}
 
     def find_doubt(self, storage: Storage, tick: int, state: Goodness) -> str:

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Container, Iterable, Iterator, Mapping
 from typing import Final
 
-from meshkit_chaos.promql import Labels, PromQLError, Query, Selector, label, parser
+from meshkit_chaos.promql import Labels, PromQLError, Query, Selector, label, parse
 from meshkit_chaos.promql.label_view import RECORDED_LABELS
 from meshkit_chaos.slo import Indicator, Probe
 from meshkit_chaos.slo.probe import PROBE_SERIES
@@ -97,7 +97,7 @@ def describe_unrecorded(query: Query, recorded: Iterable[Indicator], *, kept: Co
 def _parse_selectors(query: str) -> tuple[Selector, ...]:
     """Return the selectors of a query; empty if it cannot be parsed."""
     try:
-        return tuple(parser(query).selectors)
+        return tuple(parse(query).selectors)
     except PromQLError:
         return ()
 

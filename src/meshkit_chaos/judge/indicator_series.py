@@ -18,7 +18,7 @@ from meshkit_chaos.indicators.indicator_tracker import unknown_point
 from meshkit_chaos.journal import events as ev
 from meshkit_chaos.journal.record import Record
 from meshkit_chaos.judge.recovery_time_estimator import Reading
-from meshkit_chaos.promql import EvaluationSettings, PromQLError, parser
+from meshkit_chaos.promql import EvaluationSettings, PromQLError, parse
 from meshkit_chaos.slo import Band, Indicator, IndicatorKind, Probe
 
 _MAX_LISTED_VALUES: Final = 3
@@ -60,7 +60,7 @@ def _describe_unrecorded(record: Record, indicator: Indicator) -> str:
     if not recorded or any(one.query == indicator.query for one in recorded):
         return ""
     try:
-        query = parser(indicator.query)
+        query = parse(indicator.query)
     except PromQLError:
         return ""  # every round reports the parse error
     elsewhere = record.first(ev.SourceDescribed) is not None
@@ -134,7 +134,7 @@ def _describe_fired_series(reasons: Sequence[str]) -> str:
 def missing_metrics_hint(record: Record, query: str) -> str:
     """Return a hint that lists a query's metric names that were never recorded, with similar names."""
     try:
-        names = parser(query).metric_names
+        names = parse(query).metric_names
     except PromQLError:
         return ""
     recorded = sorted(record.samples.series)

@@ -24,7 +24,7 @@ from meshkit_chaos.judge.indicator_series import sampling_interval, series_of
 from meshkit_chaos.judge.measurement_origins import find_main_origin
 from meshkit_chaos.judge.objectives import judge_objective
 from meshkit_chaos.judge.verdict import VerdictName
-from meshkit_chaos.promql import STALE, PromQLError, Series, is_stale, parser
+from meshkit_chaos.promql import STALE, PromQLError, Series, is_stale, parse
 from meshkit_chaos.promql.label_view import PrometheusView
 from meshkit_chaos.scenario.model import Scenario
 from meshkit_chaos.slo import Indicator, Objective
@@ -201,7 +201,7 @@ def _value_at(series: Series, tick: int) -> float | None:
 def _distort_record(record: Record, indicator: Indicator, period: _Period, distortion: Distortion) -> Record:
     """Return a copy of the record in which the series that the indicator's query selects are distorted."""
     try:
-        query = parser(indicator.query)
+        query = parse(indicator.query)
     except PromQLError:
         return record
     ticks = tuple(a_round.tick for a_round in record.samples.rounds.get(indicator.source, ()) if period.contains(a_round.tick))

@@ -20,7 +20,7 @@ from meshkit_chaos.indicators.assessment import combines_members
 from meshkit_chaos.journal.record import ExcusedPeriod, Record
 from meshkit_chaos.judge.indicator_series import series_of
 from meshkit_chaos.judge.verdict import Finding
-from meshkit_chaos.promql import Evaluator, label, parser
+from meshkit_chaos.promql import Evaluator, label, parse
 from meshkit_chaos.promql.label_view import PrometheusView
 from meshkit_chaos.promql.series_selection import latest_sample
 from meshkit_chaos.slo import Indicator
@@ -52,7 +52,7 @@ def _find_handovers(record: Record, indicator: Indicator) -> Iterator[ExcusedPer
     every = facts.server_interval(SCRAPE)
     if every is None or indicator.kind != "state" or indicator.source != SCRAPE:
         return
-    query = parser(indicator.query)
+    query = parse(indicator.query)
     if not combines_members(query):
         return
     evaluator = Evaluator(query, facts.settings(SCRAPE), PrometheusView(query, facts.scrape_config))

@@ -30,7 +30,7 @@ from meshkit_chaos.measure.page_fetcher import create_scrape_client
 from meshkit_chaos.measure.prober import Prober, RunCheck
 from meshkit_chaos.measure.scraper import SCRAPE, Scraper
 from meshkit_chaos.measure.server_connection import ServerConnection
-from meshkit_chaos.promql import Query, parser, referenced_names
+from meshkit_chaos.promql import Query, parse, referenced_names
 from meshkit_chaos.scenario.metric_sources import TlsFiles
 from meshkit_chaos.slo import CommandCheck, Duration, Indicator, Probe
 
@@ -83,7 +83,7 @@ class Sampler:
         self.recorder = Recorder()
         self._clock, self._client, self._targets, self._tls = clock, client, targets, tls
         self._every, self._timeout = every, min(timeout, every)
-        self._queries = {text: parser(text) for text in dict.fromkeys(indicator.query for indicator in indicators)}
+        self._queries = {text: parse(text) for text in dict.fromkeys(indicator.query for indicator in indicators)}
         probes = unique_probes(indicators)
         self._probers = [
             Prober(

@@ -11,7 +11,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from typing import Final
 
 from meshkit_chaos.measure.source_api import SourceWindow
-from meshkit_chaos.promql import Matcher, PromQLError, Query, Selector, max_lookback_ns, parser, range_windows
+from meshkit_chaos.promql import Matcher, PromQLError, Query, Selector, max_lookback_ns, parse, range_windows
 from meshkit_chaos.promql.label_view import RECORDED_LABELS
 
 _HEALTH_MATCHER: Final = '__name__=~"up|scrape_duration_seconds"'
@@ -23,7 +23,7 @@ def parse_select_matchers(text: str) -> tuple[Matcher, ...]:
     """Parse the environment file's ``select`` option, with or without braces, into matchers. Raises PromQLError."""
     if not text:
         return ()
-    query = parser(text if text.strip().startswith("{") else f"{{{text}}}")
+    query = parse(text if text.strip().startswith("{") else f"{{{text}}}")
     selector = query.plain_selector
     if selector is None or selector.metric or selector.offset_ns:
         raise PromQLError(f"{text!r} is not a valid label selector")

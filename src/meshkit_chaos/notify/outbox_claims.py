@@ -65,7 +65,7 @@ class SenderTraits(Struct, frozen=True, kw_only=True):
     """The properties of a channel's sender that the outbox needs: rate limits, lookup policy and lookup lag."""
 
     channel: str
-    rate_limits: tuple[RateLimit, ...] = ()
+    rates: tuple[RateLimit, ...] = ()
     when_unsure: AmbiguityPolicy = "repeat"
     lag: Duration = Duration(0)
 

@@ -8,7 +8,7 @@ from pathlib import Path
 from meshkit_chaos.errors import ChaosError, UsageError
 from meshkit_chaos.execution.reports import derived_documents
 from meshkit_chaos.gate.decision import Decision
-from meshkit_chaos.gate.files import read_file, read_policy
+from meshkit_chaos.gate.input_files import read_file, read_policy
 from meshkit_chaos.gate.release_check import keep_decision
 from meshkit_chaos.history.data_model import HistoryReader, PastInvocation, PastScenario
 from meshkit_chaos.history.repository import History

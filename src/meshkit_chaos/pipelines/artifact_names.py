@@ -14,7 +14,7 @@ from meshkit_chaos.pipelines.job_roles import (
     problem_at,
 )
 from meshkit_chaos.pipelines.platforms.github import UPLOAD_PAGES
-from meshkit_chaos.pipelines.platforms.table import PLATFORMS
+from meshkit_chaos.pipelines.platforms.registry import PLATFORMS
 
 _ATTEMPT: Final = re.compile(r"attempt", re.IGNORECASE)
 

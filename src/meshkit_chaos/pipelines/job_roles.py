@@ -13,9 +13,9 @@ from typing import Final
 
 from meshkit_chaos.config.yaml_nodes import YamlNode
 from meshkit_chaos.errors import Problem
+from meshkit_chaos.pipelines.check_rules import RULES
 from meshkit_chaos.pipelines.definition import Definition, Job, PipelineStep, text_of
-from meshkit_chaos.pipelines.rules import RULES
-from meshkit_chaos.pipelines.scripts import ToolCall, calls
+from meshkit_chaos.pipelines.script_exit_codes import ToolCall, calls
 
 ALWAYS: Final = re.compile(r"\balways\(\)")
 EVEN_AFTER_FAILURE: Final = re.compile(r"\balways\(\)|!\s*cancelled\(\)|\bsucceededOrFailed\(\)")

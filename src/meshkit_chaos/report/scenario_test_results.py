@@ -12,8 +12,8 @@ from xml.etree import ElementTree as ET
 
 from msgspec import Struct
 
-from meshkit_chaos.campaign.rehearsal import Rehearsed, Untested, reason
-from meshkit_chaos.campaign.sweeping import Sweep
+from meshkit_chaos.campaign.offset_sweep import Sweep
+from meshkit_chaos.campaign.scenario_tests import Rehearsed, Untested, reason
 from meshkit_chaos.json_codec import to_plain_data
 from meshkit_chaos.report.junit import to_xml_text
 from meshkit_chaos.report.text_escaping import escape_unprintable, one_line

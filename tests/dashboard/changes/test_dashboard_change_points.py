@@ -19,7 +19,7 @@ from meshkit_chaos.dashboard.changes.change_points import (
     score_sum_p_value,
 )
 from meshkit_chaos.dashboard.changes.exact_p_value import exact_series_p_value
-from meshkit_chaos.demo_history.story import CREEP, STEP, nights, world
+from meshkit_chaos.demo_history.simulated_nights import CREEP, STEP, nights, world
 from meshkit_chaos.gate.exact_statistics import TimeInterval, fisher_p_value, is_certainly_longer
 from thoroughness import examples
 

@@ -11,7 +11,7 @@ from typing import Any, Final
 from markupsafe import Markup
 from msgspec import Struct, structs
 
-from meshkit_chaos.campaign.sequential import interval
+from meshkit_chaos.campaign.failure_statistics import interval
 from meshkit_chaos.dashboard.shared.display_formats import format_minute, short_build_name
 from meshkit_chaos.gate.audit_log import LogEntry, VerifiedLog
 from meshkit_chaos.gate.decision import PASSING_CODES, Decision

@@ -31,7 +31,8 @@ WHERE $__unixEpochNanoFilter(s.at) AND o.lo IS NOT NULL AND NOT o.informational 
 ORDER BY s.at"""
 _VERDICTS_SQL: Final = """SELECT floor(s.at / 1000000000.0 / 86400) * 86400 AS time, s.verdict AS metric, count(*) AS value
 FROM results s WHERE $__unixEpochNanoFilter(s.at) AND NOT s.invalidated GROUP BY 1, 2 ORDER BY 1"""
-_FAILED_SQL: Final = """SELECT to_timestamp(s.at / 1000000000.0) AS began, s.scenario, s.verdict, s.environment, s.sentence, i.subject
+_FAILED_SQL: Final = """\
+SELECT to_timestamp(s.at / 1000000000.0) AS began, s.scenario, s.verdict, s.environment, s.sentence, i.subject
 FROM results s JOIN invocations i ON i.invocation = s.invocation
 WHERE $__unixEpochNanoFilter(s.at) AND s.verdict <> 'pass' AND NOT s.invalidated ORDER BY s.at DESC LIMIT 100"""
 

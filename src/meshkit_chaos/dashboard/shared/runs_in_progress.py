@@ -15,7 +15,7 @@ from typing import Final
 
 from msgspec import Struct
 
-from meshkit_chaos.campaign.log import LOG
+from meshkit_chaos.campaign.invocation_log import LOG
 from meshkit_chaos.clock import Clock
 from meshkit_chaos.journal import events as ev
 from meshkit_chaos.journal.store import JOURNAL, parse_lines

@@ -21,8 +21,7 @@ from meshkit_chaos.faults import MemberState
 from meshkit_chaos.journal.events import LogCollected, ProblemNoted
 from meshkit_chaos.plan import Plan
 from meshkit_chaos.scenario.environment import EnvironmentDescription
-from meshkit_chaos.scenario.kinds.registry import packages_of_kind
-from meshkit_chaos.scenario.kinds.table import KINDS
+from meshkit_chaos.scenario.kinds.registry import KINDS, packages_of_kind
 from meshkit_chaos.scenario.model import Scenario
 
 

@@ -8,6 +8,7 @@ from typing import Final
 
 from meshkit_chaos.config.yaml_nodes import YamlNode
 from meshkit_chaos.errors import Problem
+from meshkit_chaos.pipelines.action_pins import FORMER, PINS
 from meshkit_chaos.pipelines.definition import Definition, Job, below, text_of
 from meshkit_chaos.pipelines.job_roles import (
     DEPLOYS,
@@ -21,7 +22,6 @@ from meshkit_chaos.pipelines.job_roles import (
     place_of,
     problem_at,
 )
-from meshkit_chaos.pipelines.pins import FORMER, PINS
 
 _OWN_STATUS: Final = re.compile(r"\b(?:always|cancelled|failure)\(\)")
 """A condition with one of these functions is always evaluated. Others are evaluated only after success."""

@@ -8,7 +8,7 @@ from msgspec import structs
 
 from meshkit_chaos.errors import UsageError
 from meshkit_chaos.input_files import read_document, refused
-from meshkit_chaos.pipelines.matrix import load_matrix
+from meshkit_chaos.pipelines.cluster_matrix import load_matrix
 from meshkit_chaos.pipelines.setup.secrets import secrets_of_runs
 
 

@@ -9,7 +9,7 @@ from msgspec import Struct, structs
 
 from meshkit_chaos.errors import UsageError
 from meshkit_chaos.input_files import read_document, refused
-from meshkit_chaos.pipelines.platforms.table import PLATFORMS
+from meshkit_chaos.pipelines.platforms.registry import PLATFORMS
 from meshkit_chaos.scenario.environment import EnvironmentDescription, SecretSource
 from meshkit_chaos.scenario.load import load_environment
 from meshkit_chaos.scenario.metric_sources import SecretRef

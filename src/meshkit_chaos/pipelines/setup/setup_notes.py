@@ -11,7 +11,7 @@ from pathlib import Path
 from msgspec import structs
 
 from meshkit_chaos.gate.policy_loader import load_policy
-from meshkit_chaos.pipelines.platforms.table import PLATFORMS
+from meshkit_chaos.pipelines.platforms.registry import PLATFORMS
 from meshkit_chaos.pipelines.settings import PipelineSettings
 from meshkit_chaos.pipelines.setup.requirements import needs
 from meshkit_chaos.scenario.load import load_environment

@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 import click
 
-from meshkit_chaos.cli.histories import placed
-from meshkit_chaos.cli.notify_channels import (
+from meshkit_chaos.cli.history_options import placed
+from meshkit_chaos.cli.notify_options import (
     DECISION,
     LEASE,
     OVERRIDES_OPTION,
@@ -20,11 +20,12 @@ from meshkit_chaos.cli.notify_channels import (
 )
 from meshkit_chaos.cli.options import FORMAT, duration, json_text
 from meshkit_chaos.errors import UsageError
-from meshkit_chaos.gate.files import decision_in
+from meshkit_chaos.gate.input_files import decision_in
 from meshkit_chaos.history.current_project import this_project
-from meshkit_chaos.history.opening import open_history
+from meshkit_chaos.history.project_history import open_history
 from meshkit_chaos.input_files import POLICY
 from meshkit_chaos.logs import logger
+from meshkit_chaos.notify.delivery_types import Delivered, MaybeDelivered, Rejected, RetryLater
 from meshkit_chaos.notify.flush_outbox import build_test_action, earlier_rejections, empty, keep_records
 from meshkit_chaos.notify.routes_file import RoutesFile, open_channel, read_routes
 from meshkit_chaos.notify.triggers import by_decisions, enqueue, enqueue_notifications, missing_nightly
@@ -33,6 +34,10 @@ if TYPE_CHECKING:
     from meshkit_chaos.history.repository import History
     from meshkit_chaos.notify.delivery_types import SendOutcome
     from meshkit_chaos.notify.result_ingestion import EnqueueResult
+
+
+_OUTCOMES: Final = {Delivered: "delivered", RetryLater: "again", MaybeDelivered: "unsure", Rejected: "refused"}
+"""The values of ``outcome`` in the JSON output of ``notify test``."""
 
 
 @click.command("send", epilog="Example: meshkit-chaos notify send results --decision decision.json --routes chaos-notify.yaml")
@@ -157,7 +162,7 @@ def test_command(channel: str, routes: Path, form: str) -> int:
         outcome = sender.send(build_test_action(ways, channel), ())
     finally:
         sender.close()
-    answer = {"channel": channel, "outcome": type(outcome).__name__.lower(), **to_plain_data(outcome)}
+    answer = {"channel": channel, "outcome": _OUTCOMES[type(outcome)], **to_plain_data(outcome)}
     if form == "json":
         click.echo(ways.secrets.redact(json_text(answer)))
     else:

@@ -7,7 +7,7 @@ from typing import TypeVar
 
 import click
 
-from meshkit_chaos.history.opening import HISTORY_VARIABLE, PLACE
+from meshkit_chaos.history.project_history import HISTORY_VARIABLE, PLACE
 
 HISTORY = click.option(
     "--history",

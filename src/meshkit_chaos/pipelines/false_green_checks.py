@@ -13,7 +13,6 @@ from typing import Final
 from meshkit_chaos.errors import Problem
 from meshkit_chaos.pipelines.artifact_names import reused_artifact_names
 from meshkit_chaos.pipelines.definition import Definition, Job, PipelineStep, text_of
-from meshkit_chaos.pipelines.foreign_code import foreign_code
 from meshkit_chaos.pipelines.job_roles import (
     ALWAYS,
     DEPLOYS,
@@ -32,8 +31,9 @@ from meshkit_chaos.pipelines.job_roles import (
     problem_at,
     tells,
 )
-from meshkit_chaos.pipelines.platforms.table import PLATFORMS
-from meshkit_chaos.pipelines.scripts import swallowed
+from meshkit_chaos.pipelines.platforms.registry import PLATFORMS
+from meshkit_chaos.pipelines.script_exit_codes import swallowed
+from meshkit_chaos.pipelines.untrusted_code import foreign_code
 
 _KEEPERS: Final = ("actions/upload-artifact", "PublishPipelineArtifact", "PublishBuildArtifacts", "PublishTestResults")
 

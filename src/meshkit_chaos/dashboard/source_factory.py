@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from meshkit_chaos.clock import SystemClock
-from meshkit_chaos.gate.files import forms, read_policy
+from meshkit_chaos.gate.input_files import forms, read_policy
 from meshkit_chaos.gate.release_check import Gate
 
 if TYPE_CHECKING:

@@ -9,14 +9,14 @@ from pathlib import Path
 
 from msgspec import structs
 
-from meshkit_chaos.campaign.seeking import Search
-from meshkit_chaos.campaign.selection import select
+from meshkit_chaos.campaign.scenario_selection import select
+from meshkit_chaos.campaign.worst_offset_search import Search
 from meshkit_chaos.errors import UsageError
 from meshkit_chaos.execution.invocation import NO_TIME, TargetOptions, carry_out, fresh_folder, lease_for, new_campaign
-from meshkit_chaos.execution.persistent_target import StandingPlace
+from meshkit_chaos.execution.persistent_run_target import StandingPlace
 from meshkit_chaos.execution.progress import live_progress
 from meshkit_chaos.execution.reports import ReportedResults, report_results
-from meshkit_chaos.execution.targets import RunTarget
+from meshkit_chaos.execution.run_targets import RunTarget
 from meshkit_chaos.logs import add_redactor, logger
 from meshkit_chaos.plan import fault_steps
 from meshkit_chaos.run.signals import latch_signals

@@ -7,7 +7,7 @@ from typing import Final
 from meshkit_chaos.config.yaml_nodes import parse_yaml
 from meshkit_chaos.errors import DocumentError, Problem
 from meshkit_chaos.pipelines.definition import Definition
-from meshkit_chaos.pipelines.platforms.table import PLATFORMS
+from meshkit_chaos.pipelines.platforms.registry import PLATFORMS
 from meshkit_chaos.text_files import plain_utf8
 
 _FINE_HERE: Final = {"MC007", "MC008"}

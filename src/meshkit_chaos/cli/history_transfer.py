@@ -11,8 +11,8 @@ import click
 from msgspec import structs
 
 from meshkit_chaos.campaign.campaign import write_derived
-from meshkit_chaos.cli.histories import placed
 from meshkit_chaos.cli.history import PROBLEMS
+from meshkit_chaos.cli.history_options import placed
 from meshkit_chaos.cli.options import FORMAT, duration, json_text
 from meshkit_chaos.errors import HistoryProblem, UsageError
 from meshkit_chaos.execution.reports import derived_documents
@@ -22,7 +22,7 @@ from meshkit_chaos.history.file_store import FileStore
 from meshkit_chaos.history.git_branch_store import GitBranchStore
 from meshkit_chaos.history.locations import open_remote_store
 from meshkit_chaos.history.member_logs import read_logs
-from meshkit_chaos.history.opening import open_history
+from meshkit_chaos.history.project_history import open_history
 from meshkit_chaos.history.project_identity import MAIN_AREA, area_of, new_area_name, normalise_repository_url
 from meshkit_chaos.history.project_registry import (
     RemoteArea,

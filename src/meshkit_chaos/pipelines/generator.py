@@ -12,8 +12,8 @@ from functools import cache
 from typing import TYPE_CHECKING
 
 from meshkit_chaos import __version__
-from meshkit_chaos.pipelines.pins import PINS
-from meshkit_chaos.pipelines.platforms.table import PLATFORMS
+from meshkit_chaos.pipelines.action_pins import PINS
+from meshkit_chaos.pipelines.platforms.registry import PLATFORMS
 from meshkit_chaos.pipelines.settings import PipelineSettings
 
 if TYPE_CHECKING:

@@ -8,10 +8,10 @@ from typing import Final
 
 from meshkit_chaos.errors import Problem
 from meshkit_chaos.pipelines.definition import Definition, text_of
-from meshkit_chaos.pipelines.installs import doubtful_installs
 from meshkit_chaos.pipelines.job_roles import place_inside, problem_at
-from meshkit_chaos.pipelines.platforms.table import PLATFORMS
-from meshkit_chaos.pipelines.scripts import lines
+from meshkit_chaos.pipelines.platforms.registry import PLATFORMS
+from meshkit_chaos.pipelines.script_exit_codes import lines
+from meshkit_chaos.pipelines.unsafe_installs import doubtful_installs
 
 _OWN_INDEX: Final = re.compile(r"\b(?:PIP_INDEX_URL|PIP_NO_INDEX|UV_INDEX_URL|UV_DEFAULT_INDEX)\b")
 _PUBLIC_INDEX: Final = re.compile(r"\b(?:PIP|UV)_\w*INDEX\w*\b.*\bpypi\.org\b")

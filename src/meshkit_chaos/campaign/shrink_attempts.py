@@ -17,9 +17,9 @@ import msgspec
 from msgspec import Struct
 
 from meshkit_chaos.campaign.campaign import Campaign, run_campaign
-from meshkit_chaos.campaign.lines import Lines
-from meshkit_chaos.campaign.log import InvocationEnded, read_log
-from meshkit_chaos.campaign.shrinking import Stopped
+from meshkit_chaos.campaign.invocation_log import InvocationEnded, read_log
+from meshkit_chaos.campaign.json_lines import Lines
+from meshkit_chaos.campaign.scenario_shrinker import Stopped
 from meshkit_chaos.clock import Clock
 from meshkit_chaos.errors import JournalDamaged, JournalUnwritable, UsageError
 from meshkit_chaos.json_codec import convert, encode

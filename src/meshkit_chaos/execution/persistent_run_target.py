@@ -28,7 +28,7 @@ from meshkit_chaos.environments.protocol import MustBeClaimed
 from meshkit_chaos.environments.registry import environment_folder
 from meshkit_chaos.environments.state import EnvironmentState, OpenRun, Quarantine
 from meshkit_chaos.errors import CannotRun, ChaosError, EnvironmentBusy, EnvironmentDirty, JournalDamaged, JournalUnwritable
-from meshkit_chaos.execution.targets import Talk, order_for, permitted
+from meshkit_chaos.execution.run_targets import Talk, order_for, permitted
 from meshkit_chaos.logs import logger
 from meshkit_chaos.network.http_clients import require_usable_certificates
 from meshkit_chaos.plan import Plan

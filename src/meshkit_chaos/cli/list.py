@@ -7,8 +7,8 @@ from pathlib import Path
 
 import click
 
-from meshkit_chaos.campaign.selection import select
-from meshkit_chaos.cli.groups import CommandGroup
+from meshkit_chaos.campaign.scenario_selection import select
+from meshkit_chaos.cli.command_group import CommandGroup
 from meshkit_chaos.cli.options import FILE, FORMAT, TAGS, json_text
 from meshkit_chaos.entry_points import installed_plugins
 from meshkit_chaos.faults import CATALOGUE

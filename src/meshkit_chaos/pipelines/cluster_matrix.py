@@ -14,7 +14,7 @@ from meshkit_chaos.config.problem_collector import Location, ProblemCollector
 from meshkit_chaos.config.strict_model import StrictModel
 from meshkit_chaos.config.validation import LoadResult, make_load_result, merge_with_yaml_problems, validate_against_model
 from meshkit_chaos.config.yaml_nodes import parse_yaml
-from meshkit_chaos.pipelines.platforms.table import PLATFORMS
+from meshkit_chaos.pipelines.platforms.registry import PLATFORMS
 from meshkit_chaos.pipelines.settings import Cluster, is_path, is_runner
 
 MOST_CLUSTERS: Final = 250

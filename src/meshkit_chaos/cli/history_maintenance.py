@@ -7,13 +7,13 @@ from pathlib import Path
 
 import click
 
-from meshkit_chaos.cli.histories import placed
 from meshkit_chaos.cli.history import PROBLEMS
+from meshkit_chaos.cli.history_options import placed
 from meshkit_chaos.cli.options import FORMAT, duration, json_text
 from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.execution.reports import derived_documents
 from meshkit_chaos.history.integrity_check import CheckReport, rebuild_index, verify_history
-from meshkit_chaos.history.opening import open_history
+from meshkit_chaos.history.project_history import open_history
 from meshkit_chaos.history.retention_cleanup import (
     find_expired_decisions,
     find_expired_deliveries,
@@ -169,7 +169,7 @@ def _compared(file: Path, now: int) -> BaselineRetention | None:
     Return None if the policy has no regression check.
     """
     from meshkit_chaos.gate.evidence import MAX_BASELINE_RESULTS, MAX_CLUSTER_BASELINE_RESULTS  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.gate.files import read_policy  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.gate.input_files import read_policy  # noqa: PLC0415  # start-up time
 
     policy = read_policy(file, None)
     if policy.regression is None:

@@ -11,7 +11,7 @@ from typing import Final
 import msgspec
 from msgspec import Struct
 
-from meshkit_chaos.campaign.lines import Lines
+from meshkit_chaos.campaign.json_lines import Lines
 from meshkit_chaos.errors import JournalDamaged
 from meshkit_chaos.json_codec import convert, encode
 from meshkit_chaos.scenario.model import Repeats

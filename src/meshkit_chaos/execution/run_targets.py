@@ -34,7 +34,7 @@ from meshkit_chaos.environments.secrets import NULL_REDACTOR, Redactor, Secrets
 from meshkit_chaos.environments.template_values import platform_name, with_variables
 from meshkit_chaos.environments.virtual_time import VirtualClock, VirtualTimeLoop, run_in_virtual_time
 from meshkit_chaos.errors import CannotRun
-from meshkit_chaos.execution.metric_sources import annotator_for, connection_for
+from meshkit_chaos.execution.external_metrics import annotator_for, connection_for
 from meshkit_chaos.execution.reports import prepare_documents
 from meshkit_chaos.journal.store import Reader
 from meshkit_chaos.measure.grafana_annotations import Annotator

@@ -9,9 +9,9 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
 from meshkit_chaos.clock import SystemClock
-from meshkit_chaos.dashboard.open_sources import sources
+from meshkit_chaos.dashboard.source_factory import sources
 from meshkit_chaos.errors import CannotRun
-from meshkit_chaos.history.opening import open_project
+from meshkit_chaos.history.project_history import open_project
 from meshkit_chaos.logs import logger
 
 if TYPE_CHECKING:

@@ -7,10 +7,10 @@ from pathlib import Path
 import click
 
 from meshkit_chaos.campaign.campaign import write_verdict
-from meshkit_chaos.campaign.log import LOG
+from meshkit_chaos.campaign.invocation_log import LOG
 from meshkit_chaos.campaign.results import read_results
 from meshkit_chaos.cli.options import FORMAT
-from meshkit_chaos.cli.outcome import show
+from meshkit_chaos.cli.verdict_output import show
 from meshkit_chaos.errors import UsageError
 from meshkit_chaos.execution.reports import ReportedResults, report_results, rewrite_verdicts
 from meshkit_chaos.exit_status import note_results_directory

@@ -14,7 +14,7 @@ from typing import Final
 
 from msgspec import structs
 
-from meshkit_chaos.campaign.sweeping import Struck, Sweep, moments_over, over_the_cycle
+from meshkit_chaos.campaign.offset_sweep import Struck, Sweep, moments_over, over_the_cycle
 from meshkit_chaos.environments.kinds.simulated.scripted_environment import (
     ScriptedEnvironment,
     effective_lease,

@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import Any, Final, cast
 
 from meshkit_chaos import promql
-from meshkit_chaos.campaign.rehearsal import Rehearsed, rehearse
+from meshkit_chaos.campaign.scenario_tests import Rehearsed, rehearse
 from meshkit_chaos.promql.syntax_tree import COMPARISONS, Binary, Number, walk
 from meshkit_chaos.scenario.environment import EnvironmentDescription
 from meshkit_chaos.scenario.load_tests import load_tests

@@ -16,8 +16,8 @@ from dataclasses import dataclass, field
 from itertools import pairwise
 from typing import Final, Protocol
 
-from meshkit_chaos.campaign.reducing import Dial, dials, removable, simpler, without
-from meshkit_chaos.campaign.sequential import SequentialTest, suited_to
+from meshkit_chaos.campaign.failure_statistics import SequentialTest, suited_to
+from meshkit_chaos.campaign.scenario_reductions import Dial, dials, removable, simpler, without
 from meshkit_chaos.json_codec import encode
 from meshkit_chaos.scenario.model import Scenario
 

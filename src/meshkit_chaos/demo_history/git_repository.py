@@ -11,9 +11,9 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from meshkit_chaos.clock import iso
-from meshkit_chaos.demo_history.story import ACCEPTED, commit
+from meshkit_chaos.demo_history.simulated_nights import ACCEPTED, commit
 from meshkit_chaos.errors import UsageError
-from meshkit_chaos.gate.files import read_file, read_policy
+from meshkit_chaos.gate.input_files import read_file, read_policy
 from meshkit_chaos.git import GitUnavailable, call_git
 
 if TYPE_CHECKING:

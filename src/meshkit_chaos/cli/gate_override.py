@@ -8,7 +8,7 @@ from typing import Any
 
 import click
 
-from meshkit_chaos.cli.agent_commands import print_exactly
+from meshkit_chaos.cli.ci_log_sanitizer import print_exactly
 from meshkit_chaos.cli.options import duration, stored_subject
 from meshkit_chaos.clock import SystemClock, iso
 from meshkit_chaos.errors import UsageError

@@ -11,7 +11,7 @@ from typing import Final
 
 from meshkit_chaos.judge.verdict import InvocationVerdict, Repetition
 from meshkit_chaos.pipelines.platforms.platform import Level
-from meshkit_chaos.pipelines.platforms.table import PLATFORMS
+from meshkit_chaos.pipelines.platforms.registry import PLATFORMS
 from meshkit_chaos.report.text_escaping import one_line, truncate
 from meshkit_chaos.report.wording import URGENCY, VERDICT_LABELS
 from meshkit_chaos.text_formatting import format_count

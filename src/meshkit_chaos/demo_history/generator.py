@@ -19,13 +19,13 @@ from typing import TYPE_CHECKING, Final
 
 from meshkit_chaos.campaign.campaign import Campaign, RunOf, run_campaign
 from meshkit_chaos.clock import ManualClock, SystemClock
+from meshkit_chaos.demo_history.git_repository import Repository
 from meshkit_chaos.demo_history.notifications import DemoTeller, Receivers
-from meshkit_chaos.demo_history.repository import Repository
-from meshkit_chaos.demo_history.story import ACCEPTED, AWAY, NIGHTS, REFUSED, Night, nights, world
+from meshkit_chaos.demo_history.simulated_nights import ACCEPTED, AWAY, NIGHTS, REFUSED, Night, nights, world
 from meshkit_chaos.environments.kinds.simulated.scripted_environment import ScriptedEnvironment, simulated_description
 from meshkit_chaos.environments.virtual_time import VirtualClock, VirtualTimeLoop, run_in_virtual_time
+from meshkit_chaos.execution.run_targets import environment_class, sampler_for
 from meshkit_chaos.execution.scenario_tests import short_lived_folder
-from meshkit_chaos.execution.targets import environment_class, sampler_for
 from meshkit_chaos.input_files import SCENARIOS, load_both
 from meshkit_chaos.json_codec import to_plain_data
 from meshkit_chaos.judge.verdict import Verdict
@@ -187,7 +187,7 @@ async def _run_and_close(order: RunRequest, mesh: ScriptedEnvironment, clock: Vi
 
 def _take_in(folder: Path, results: Path, calendar: _Calendar) -> None:
     """Import the nights into the history in order, with the notifications and gate decisions that each would have caused."""
-    from meshkit_chaos.history.opening import open_history  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.history.project_history import open_history  # noqa: PLC0415  # start-up time
 
     clock = ManualClock(wall_ns=calendar.day(calendar.first) - _HOUR)
     logger.info("importing the results, sending notifications and checking the gate")
