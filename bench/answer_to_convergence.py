@@ -93,7 +93,7 @@ def made(series: int, samples: int) -> bytes:
 
 async def ours(url: str, samples: int, *, sliced: bool, limit: float) -> None:
     """From the question to the interval, in this process."""
-    from meshkit_chaos.cli import collect_rarely  # noqa: PLC0415  # what is imported counts as memory: only where it is used
+    from meshkit_chaos.cli import reduce_gc_frequency  # noqa: PLC0415  # what is imported counts as memory: only where it is used
     from meshkit_chaos.clock import SystemClock  # noqa: PLC0415
     from meshkit_chaos.journal.record import Record  # noqa: PLC0415
     from meshkit_chaos.journal.sample_recorder import Recorder  # noqa: PLC0415
@@ -107,7 +107,7 @@ async def ours(url: str, samples: int, *, sliced: bool, limit: float) -> None:
     from meshkit_chaos.scenario.metric_sources import ServerAccess  # noqa: PLC0415
     from meshkit_chaos.slo import Band, Duration, Indicator  # noqa: PLC0415
 
-    collect_rarely()  # as the command does it
+    reduce_gc_frequency()  # as the command does it
     folder = Path()
     access = ServerAccess(url=url, timeout=Duration(60 * S))
     door = open_server_client(access, secrets=SourceSecrets(folder=folder), folder=folder, variables={})

@@ -20,7 +20,7 @@ import httpx2
 
 from meshkit_chaos.environments.kinds.simulated.environment import SimulatedEnvironment
 from meshkit_chaos.environments.virtual_time import VirtualClock, VirtualTimeLoop, run_in_virtual_time
-from meshkit_chaos.execution.run_targets import sampler_for
+from meshkit_chaos.execution.run_targets import build_sampler
 from meshkit_chaos.journal import events as ev
 from meshkit_chaos.journal.machine_metrics import MACHINE
 from meshkit_chaos.journal.record import Record
@@ -163,7 +163,7 @@ def recorded(plan: Plan, troubles: tuple[Spell, ...], folder: Path) -> Record:
         environment_class="simulated",
         subject={},
         repeat=1,
-        make_sampler=lambda: sampler_for(plan, mesh, clock, machine=FakeMachine(clock, mesh.load)),
+        make_sampler=lambda: build_sampler(plan, mesh, clock, machine=FakeMachine(clock, mesh.load)),
         readers=(mesh.told,),
         watched=False,
     )

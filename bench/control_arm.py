@@ -16,7 +16,7 @@ from math import comb
 from pathlib import Path
 from typing import Final
 
-from meshkit_chaos.campaign.scenario_tests import staged
+from meshkit_chaos.campaign.scenario_tests import simulate_scenario
 from meshkit_chaos.judge.failure_attribution import SIGNIFICANCE_LEVEL, fisher_p_value
 from meshkit_chaos.judge.repeat_decision import failure_probability
 from meshkit_chaos.scenario.load import load_environment, load_scenarios
@@ -96,7 +96,7 @@ def failures(share: float, *, control: bool, runs: int = RUNS) -> Share:
     for number in range(runs):
         world = flapping(share, random.Random(f"{share} {control} {number}"))
         with tempfile.TemporaryDirectory() as folder:
-            verdict = staged(scenario.scenarios[0], world, mesh, folder=Path(folder) / "run", control=control)
+            verdict = simulate_scenario(scenario.scenarios[0], world, mesh, folder=Path(folder) / "run", control=control)
         said += [one.verdict for one in verdict.findings if one.about == "objective" and verdict.verdict in ("pass", "fail")]
     return Share(said.count("fail"), said.count("pass") + said.count("fail"))
 

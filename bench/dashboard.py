@@ -39,7 +39,7 @@ from meshkit_chaos.dashboard.cache.query_cache import CachedReader  # noqa: E402
 from meshkit_chaos.dashboard.data_sources import DashboardSettings, DataSources  # noqa: E402  # as above
 from meshkit_chaos.dashboard.monitoring.status_feeds import StatusFeeds  # noqa: E402  # as above
 from meshkit_chaos.dashboard.server.api import ENDPOINTS, Api, call_endpoint  # noqa: E402  # as above
-from meshkit_chaos.dashboard.server.startup import GARBAGE  # noqa: E402  # the tests' folders come first
+from meshkit_chaos.dashboard.server.startup import GC_THRESHOLDS  # noqa: E402  # the tests' folders come first
 from meshkit_chaos.dashboard.server.thread_safety import preload_msgspec_types  # noqa: E402  # as above
 from meshkit_chaos.dashboard.shared import paths  # noqa: E402  # as above
 from meshkit_chaos.dashboard.site import Site  # noqa: E402  # as above
@@ -69,7 +69,7 @@ def main() -> None:
     parser.add_argument("--export", type=int, default=0, metavar="RUNS", help="also export so many runs as files")
     options = parser.parse_args()
     preload_msgspec_types()
-    gc.set_threshold(*GARBAGE)  # as the server does
+    gc.set_threshold(*GC_THRESHOLDS)  # as the server does
     many = ManyNights(options.runs, scenarios=options.scenarios)
     with tempfile.TemporaryDirectory() as scratch:
         folder = options.folder or Path(scratch)

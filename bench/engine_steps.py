@@ -12,10 +12,10 @@ import time
 from importlib.resources import files
 from pathlib import Path
 
-from meshkit_chaos.campaign.campaign import RunOf
+from meshkit_chaos.campaign.campaign import RunRequest
 from meshkit_chaos.cli.demo import as_simulated
 from meshkit_chaos.clock import SystemClock
-from meshkit_chaos.execution.run_targets import SimulatedPlace, Talk
+from meshkit_chaos.execution.run_targets import RunObservers, SimulatedRunTarget
 from meshkit_chaos.journal import events as ev
 from meshkit_chaos.journal.record_reader import read_record
 from meshkit_chaos.journal.store import Journal
@@ -46,10 +46,10 @@ def run(steps: str, folder: Path) -> tuple[float, int, int]:
 """
     file = load_scenarios((text + scenario).encode(), path="steps.yaml", environment=lab())
     assert file.value is not None, file.problems
-    place = SimulatedPlace(lab(), {}, Talk())
+    place = SimulatedRunTarget(lab(), {}, RunObservers())
     plan = make_plan(file.value.scenarios[0], place.description, place.capabilities, seed=1)
     start = time.perf_counter()
-    place.execute(plan, RunOf(run="01JZZZZZZZZZZZZZZZZZZZZZZZ", folder=folder, repeat=1, subject={}))
+    place.execute(plan, RunRequest(run="01JZZZZZZZZZZZZZZZZZZZZZZZ", folder=folder, repeat=1, subject={}))
     took = time.perf_counter() - start
     record = read_record(folder)
     return took, len(record.entries), sum(len(rounds) for rounds in record.samples.rounds.values())

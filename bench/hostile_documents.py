@@ -12,12 +12,12 @@ from pathlib import Path
 sys.path.insert(0, str(Path(__file__).parents[1] / "tests" / "scenario"))
 from hostile_texts import FEW_VALUES, REFUSED_EARLY, TOO_LARGE  # the same texts that the tests read
 
-from meshkit_chaos.cli import collect_rarely
+from meshkit_chaos.cli import reduce_gc_frequency
 from meshkit_chaos.scenario.load import load_scenarios
 
 
 def main() -> None:
-    collect_rarely()  # as the command does it
+    reduce_gc_frequency()  # as the command does it
     print(f"{'document':<16} {'MB':>6} {'CPU s':>6} {'peak MB':>8}  refused at")
     for name, hostile in {**REFUSED_EARLY, **FEW_VALUES, "too large": TOO_LARGE}.items():
         data = hostile.text(hostile.usual).encode()

@@ -8,7 +8,7 @@ from importlib.resources import files
 
 import yaml
 
-from meshkit_chaos.cli import collect_rarely
+from meshkit_chaos.cli import reduce_gc_frequency
 from meshkit_chaos.scenario.load import load_environment, load_scenarios
 
 DEMO = files("meshkit_chaos") / "demo"
@@ -24,7 +24,7 @@ def document(count: int) -> bytes:
 
 
 def main() -> None:
-    collect_rarely()  # as the command does it
+    reduce_gc_frequency()  # as the command does it
     environment = load_environment((DEMO / "etcd-lab.yaml").read_bytes(), path="etcd-lab.yaml").value
     print(f"{'scenarios':>9} {'kB':>7} {'lint s':>8} {'ms each':>8} {'yaml s':>8} {'x yaml':>7}  problems")
     for count in (100, 1_000, 5_000):

@@ -16,7 +16,7 @@ from typing import Final
 
 from markupsafe import Markup
 
-from meshkit_chaos.campaign.scenario_tests import staged
+from meshkit_chaos.campaign.scenario_tests import simulate_scenario
 from meshkit_chaos.journal.record import Record, fault_windows
 from meshkit_chaos.journal.record_reader import read_record
 from meshkit_chaos.judge.verdict import Verdict
@@ -138,7 +138,7 @@ def _run(picture: Picture) -> tuple[Record, Verdict]:
     assert tests.value is not None, tests.problems
     with tempfile.TemporaryDirectory() as name:
         folder = Path(name) / "run"
-        verdict = staged(scenarios.value.scenarios[0], tests.value.tests[0].world, environment.value, folder=folder)
+        verdict = simulate_scenario(scenarios.value.scenarios[0], tests.value.tests[0].world, environment.value, folder=folder)
         return read_record(folder), verdict
 
 

@@ -15,7 +15,7 @@ from hypothesis.internal.conjecture import providers
 from syrupy.assertion import SnapshotAssertion
 
 import ci_selection
-from meshkit_chaos.cli import collect_rarely
+from meshkit_chaos.cli import reduce_gc_frequency as collect_rarely
 from thoroughness import examples, thorough
 
 NO_SKIPS = "MESHKIT_CHAOS_NO_SKIPS"

@@ -57,15 +57,15 @@ def boot_id() -> str:
         return f"unknown-{os.uname().nodename}"
 
 
-def iso(wall_ns: int) -> str:
+def format_iso(wall_ns: int) -> str:
     """Format a wall time in nanoseconds as ``2026-11-23T17:05:09.123Z``."""
     seconds, ns = divmod(wall_ns, 1_000_000_000)
     return time.strftime("%Y-%m-%dT%H:%M:%S", time.gmtime(seconds)) + f".{ns // 1_000_000:03d}Z"
 
 
-def minute(wall_ns: int) -> str:
+def format_utc_minute(wall_ns: int) -> str:
     """Format a wall time in nanoseconds for display, to the minute: ``2026-11-24 02:00Z``."""
-    text = iso(wall_ns)
+    text = format_iso(wall_ns)
     return f"{text[:10]} {text[11:16]}Z"
 
 

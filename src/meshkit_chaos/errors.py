@@ -41,13 +41,13 @@ class Problem:
     severity: Severity = "error"
 
     @property
-    def place(self) -> str:
+    def location(self) -> str:
         """The position as ``path:line:column``, or only the path if the problem concerns the whole file."""
         return f"{self.path}:{self.line}:{self.column}" if self.line else self.path
 
     def __str__(self) -> str:
         hint = f" (hint: {self.hint})" if self.hint else ""
-        return f"{self.place}: {self.severity}: {self.message} [{self.rule}]{hint}"
+        return f"{self.location}: {self.severity}: {self.message} [{self.rule}]{hint}"
 
 
 BUILD_FAILED = "the native build failed"

@@ -42,9 +42,9 @@ def call_git(
         raise GitUnavailable(f"git took longer than {timeout_s:g} s in {directory}") from error
 
 
-def what_to_do(said: str) -> str:
+def safe_directory_hint(stderr: str) -> str:
     """Return the fix if git rejected a repository because of its owner, as in a CI container. Otherwise empty."""
-    found = re.search(r"git config --global --add safe\.directory (?:'[^']*'|[^\s;]+)", said)
+    found = re.search(r"git config --global --add safe\.directory (?:'[^']*'|[^\s;]+)", stderr)
     return f"the checkout belongs to another user: trust it with `{found[0]}`" if found else ""
 
 
@@ -54,7 +54,7 @@ def without_password(text: str) -> str:
     return re.sub(r"(?<=password=)[^&\s]+", "***", text)
 
 
-def git_text(folder: Path, *arguments: str) -> str:
+def git_output(folder: Path, *arguments: str) -> str:
     """Run git and return its output, or an empty string if it fails or is not installed."""
     try:
         done = run_git(folder, *arguments)

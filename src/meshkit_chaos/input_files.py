@@ -18,14 +18,14 @@ POLICY: Final = "chaos-gate.yaml"
 OVERRIDES: Final = "chaos-overrides.yaml"
 ROUTES: Final = "chaos-notify.yaml"
 MODULES: Final = "chaos-modules.yaml"
-_MOST_BYTES: Final = 2 * 1024 * 1024 + 1  # one over the loader's limit, so that it reports "too large"
+_MAX_BYTES: Final = 2 * 1024 * 1024 + 1  # one over the loader's limit, so that it reports "too large"
 
 
 def read_document(path: Path) -> bytes:
     """Read a user's YAML file, up to one byte over the size limit. Raises UsageError if it cannot be read."""
     try:
         with path.open("rb") as file:
-            return file.read(_MOST_BYTES)
+            return file.read(_MAX_BYTES)
     except OSError as error:
         hint = (
             "pass its path with --file, or create an example with `meshkit-chaos init`"
@@ -35,17 +35,19 @@ def read_document(path: Path) -> bytes:
         raise UsageError(f"{path} cannot be read: {error.strerror}", hint=hint) from error
 
 
-def labels_beside(file: Path) -> ScenarioLabels | None:
+def load_sibling_labels(file: Path) -> ScenarioLabels | None:
     """Return the owners, modules and tags in the scenario file next to ``file``, or None if it is missing or invalid."""
     from meshkit_chaos.scenario.lint.label_names import collect_scenario_labels  # noqa: PLC0415  # start-up time
     from meshkit_chaos.scenario.load import load_scenarios  # noqa: PLC0415  # start-up time
 
-    beside = file.parent / SCENARIOS
-    value = load_scenarios(read_document(beside), path=str(beside)).value if beside.is_file() else None
+    scenario_file = file.parent / SCENARIOS
+    value = load_scenarios(read_document(scenario_file), path=str(scenario_file)).value if scenario_file.is_file() else None
     return collect_scenario_labels(value.scenarios) if value is not None else None
 
 
-def load_both(file: Path, environment: Path | None) -> tuple[ScenarioFile, EnvironmentDescription, tuple[Problem, ...]]:
+def load_scenarios_and_environment(
+    file: Path, environment: Path | None
+) -> tuple[ScenarioFile, EnvironmentDescription, tuple[Problem, ...]]:
     """Load a scenario file and its environment, and return both with their warnings.
 
     ``environment`` replaces the environment file that the scenario file names. Raises UsageError if there is neither, and
@@ -54,50 +56,54 @@ def load_both(file: Path, environment: Path | None) -> tuple[ScenarioFile, Envir
     from meshkit_chaos.scenario.load import load_environment, load_scenarios  # noqa: PLC0415  # start-up time
 
     data = read_document(file)
-    place = environment or named_environment(file, data)
-    if place is None:
+    environment_file = environment or named_environment_file(file, data)
+    if environment_file is None:
         raise UsageError(f"{file} does not name an environment", hint="add `environment: FILE` to it, or pass --env FILE")
-    described = load_environment(read_document(place), path=str(place))
+    described = load_environment(read_document(environment_file), path=str(environment_file))
     loaded = load_scenarios(data, path=str(file), environment=described.value)
     problems = (*described.problems, *loaded.problems)
     if described.value is None or loaded.value is None:
-        raise refused(problems, {str(place): read_document(place), str(file): data})
+        raise build_document_error(problems, {str(environment_file): read_document(environment_file), str(file): data})
     return loaded.value, described.value, problems
 
 
-def load_checked(file: Path) -> ScenarioFile:
+def load_checked_scenarios(file: Path) -> ScenarioFile:
     """Load a scenario file, and check it against its environment file if it names one. Raises DocumentError."""
-    return load_both(file, None)[0] if named_environment(file, read_document(file)) else load_alone(file)
+    return (
+        load_scenarios_and_environment(file, None)[0]
+        if named_environment_file(file, read_document(file))
+        else load_scenarios_alone(file)
+    )
 
 
-def load_alone(file: Path) -> ScenarioFile:
+def load_scenarios_alone(file: Path) -> ScenarioFile:
     """Load a scenario file without any environment. Raises DocumentError with every problem."""
     return load_scenarios_for(file, None)
 
 
-def load_environment_alone(file: Path) -> EnvironmentDescription:
+def load_environment_file(file: Path) -> EnvironmentDescription:
     """Load an environment file. Raises DocumentError with every problem."""
     from meshkit_chaos.scenario.load import load_environment  # noqa: PLC0415  # start-up time
 
     data = read_document(file)
     loaded = load_environment(data, path=str(file))
     if loaded.value is None:
-        raise refused(loaded.problems, {str(file): data})
+        raise build_document_error(loaded.problems, {str(file): data})
     return loaded.value
 
 
-def load_scenarios_for(file: Path, described: EnvironmentDescription | None) -> ScenarioFile:
+def load_scenarios_for(file: Path, environment: EnvironmentDescription | None) -> ScenarioFile:
     """Load a scenario file for a known environment. Raises DocumentError with every problem."""
     from meshkit_chaos.scenario.load import load_scenarios  # noqa: PLC0415  # start-up time
 
     data = read_document(file)
-    loaded = load_scenarios(data, path=str(file), environment=described)
+    loaded = load_scenarios(data, path=str(file), environment=environment)
     if loaded.value is None:
-        raise refused(loaded.problems, {str(file): data})
+        raise build_document_error(loaded.problems, {str(file): data})
     return loaded.value
 
 
-def named_environment(file: Path, data: bytes) -> Path | None:
+def named_environment_file(file: Path, data: bytes) -> Path | None:
     """Return the path of the environment file that a scenario file with this content names, or None.
 
     The name is relative to the scenario file. Raises DocumentError if the scenario file is invalid.
@@ -106,11 +112,11 @@ def named_environment(file: Path, data: bytes) -> Path | None:
 
     loaded = load_scenarios(data, path=str(file))
     if loaded.value is None:
-        raise refused(loaded.problems, {str(file): data})
+        raise build_document_error(loaded.problems, {str(file): data})
     return file.parent / loaded.value.environment if loaded.value.environment else None
 
 
-def refused(problems: tuple[Problem, ...], sources: dict[str, bytes]) -> DocumentError:
+def build_document_error(problems: tuple[Problem, ...], sources: dict[str, bytes]) -> DocumentError:
     """Build an error whose message shows each problem with its source line. ``sources`` maps paths to contents."""
     from meshkit_chaos.config.problem_formatting import render_problems  # noqa: PLC0415  # start-up time
 

@@ -15,7 +15,7 @@ from made_up_repository import MadeUpRepository, silence
 from msgspec import structs
 
 from meshkit_chaos.bisect.affected_scenarios import parse_module_table
-from meshkit_chaos.bisect.commit_runs import CommitOptions, commit_runner
+from meshkit_chaos.bisect.commit_runs import CommitOptions, open_commit_runner
 from meshkit_chaos.bisect.git_repository import SourceRepository
 from meshkit_chaos.bisect.trial_store import TrialStore
 from meshkit_chaos.bisect.worktrees import open_worktrees
@@ -23,7 +23,9 @@ from meshkit_chaos.cli.app import cli, run
 from meshkit_chaos.history.locations import open_remote_store
 
 Said = pytest.CaptureFixture[str]
-OPTIONS = CommitOptions(file=Path("chaos-scenarios.yaml"), environment=None, source=None, given={}, out=Path("out"), allow=True)
+OPTIONS = CommitOptions(
+    file=Path("chaos-scenarios.yaml"), environment=None, source=None, variables={}, out=Path("out"), allow_commands=True
+)
 
 
 def test_each_commit_is_built_once_from_its_own_clean_source(
@@ -39,7 +41,7 @@ def test_each_commit_is_built_once_from_its_own_clean_source(
     source = OPTIONS.repository()
     commits = source.load_range(source.commit("good"), source.commit("HEAD")).commits
     for _ in range(2):
-        with commit_runner(OPTIONS, source, documents_of=commits[-1]) as runner:
+        with open_commit_runner(OPTIONS, source, documents_of=commits[-1]) as runner:
             builds = {commit.id: runner.builds.get_or_build(commit) for commit in commits}
             assert str(runner.scenarios.scenarios[0].objectives[0].within) == "800ms"
     said = caplog.text

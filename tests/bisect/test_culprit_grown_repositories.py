@@ -9,13 +9,15 @@ import pytest
 from made_up_histories import line_of, measured, searched
 from made_up_repository import MadeUpRepository, silence
 
-from meshkit_chaos.bisect.commit_runs import CommitOptions, commit_runner
+from meshkit_chaos.bisect.commit_runs import CommitOptions, open_commit_runner
 from meshkit_chaos.bisect.search_report import collect_search_notes
 from meshkit_chaos.cli.app import run
 from meshkit_chaos.history.project_history import open_history
 
 Said = pytest.CaptureFixture[str]
-OPTIONS = CommitOptions(file=Path("chaos-scenarios.yaml"), environment=None, source=None, given={}, out=Path("out"), allow=True)
+OPTIONS = CommitOptions(
+    file=Path("chaos-scenarios.yaml"), environment=None, source=None, variables={}, out=Path("out"), allow_commands=True
+)
 OLD_BRANCH = line_of(10, parents={1: [-5], 7: [0, 6]})
 """Commits 1 to 6 are of a branch that began before the good commit; 7 merges it."""
 
@@ -37,7 +39,7 @@ def test_each_commit_is_built_as_it_says_itself(repository: MadeUpRepository) ->
     repository.git("mv", "mesh.c", "main.c")
     repository.edit("Rename", "mesh.yaml", "mesh.c]", "main.c]")
     source = OPTIONS.repository()
-    with commit_runner(OPTIONS, source, documents_of=source.commit("HEAD")) as runner:
+    with open_commit_runner(OPTIONS, source, documents_of=source.commit("HEAD")) as runner:
         assert len({runner.builds.require_build(source.commit(name)).identity for name in ("good", flag)}) == 2
         assert "main.c" in runner.builds.get_or_build(source.commit(unreadable)).problem
 

@@ -12,10 +12,10 @@ from hypothesis import strategies as st
 from not_a_pass import check_not_a_pass
 from virtual_runs import Staged, concluded, document, invoke, read_file, scenario_text
 
-from meshkit_chaos.campaign.campaign import RunOf
-from meshkit_chaos.campaign.invocation_log import LOG, InvocationEnded, InvocationStarted, RunAnnounced, read_log
+from meshkit_chaos.campaign.campaign import RunRequest
+from meshkit_chaos.campaign.invocation_log import LOG, InvocationEnded, InvocationStarted, RunAnnounced, read_invocation_log
 from meshkit_chaos.campaign.results import read_results
-from meshkit_chaos.campaign.scenario_selection import select
+from meshkit_chaos.campaign.scenario_selection import select_scenarios
 from meshkit_chaos.errors import CannotRun, EnvironmentDirty, JournalDamaged, JournalUnwritable, UsageError
 from meshkit_chaos.plan import Plan
 
@@ -41,13 +41,13 @@ FAST = "[{converge: one-leader, within: 500ms}]"
 )
 def test_selection(patterns: tuple[str, ...], tags: tuple[str, ...], expected: list[str]) -> None:
     """Ids, globs and tags select in the order of the file; an id is an id and not the beginning of another."""
-    assert [one.id for one in select(read_file(TWO).scenarios, patterns=patterns, tags=tags)] == expected
+    assert [one.id for one in select_scenarios(read_file(TWO).scenarios, patterns=patterns, tags=tags)] == expected
 
 
 def test_an_id_that_is_not_there_is_refused_with_the_nearest() -> None:
     """A misspelt id is an error of usage, never an empty selection."""
     with pytest.raises(UsageError, match="no scenario 'leader-kiled'") as told:
-        select(read_file(TWO).scenarios, patterns=["leader-kiled"], tags=[])
+        select_scenarios(read_file(TWO).scenarios, patterns=["leader-kiled"], tags=[])
     assert "'leader-killed'" in told.value.hint
 
 
@@ -56,7 +56,7 @@ def test_any_pattern_selects_or_is_refused(patterns: list[str]) -> None:
     """No pattern breaks the selection, and what is selected is in the file."""
     scenarios = read_file(TWO).scenarios
     try:
-        assert all(one in scenarios for one in select(scenarios, patterns=patterns, tags=[]))
+        assert all(one in scenarios for one in select_scenarios(scenarios, patterns=patterns, tags=[]))
     except UsageError:
         assert patterns
 
@@ -65,7 +65,7 @@ def test_every_announced_run_is_in_the_log(tmp_path: Path) -> None:
     """The log says first what is expected, then announces each run before it begins, and ends without a reason."""
     invoked = invoke(tmp_path / "out", TWO)
     assert invoked.code == 0
-    started, *lines, ended = read_log(invoked.out)
+    started, *lines, ended = read_invocation_log(invoked.out)
     assert isinstance(started, InvocationStarted)
     assert [one.id for one in started.scenarios] == ["leader-killed", "leader-killed-again"]
     announced = [line for line in lines if isinstance(line, RunAnnounced)]
@@ -102,7 +102,7 @@ class _FailingRuns(Staged):
         super().__init__()
         self.failing = failing
 
-    def execute(self, plan: Plan, run: RunOf) -> None:
+    def execute(self, plan: Plan, run: RunRequest) -> None:
         def pages(member, path, answer, seconds):  # type: ignore[no-untyped-def]  # as Staged.pages has it
             lost = run.repeat in self.failing and path == "/metrics" and seconds > 4
             return type(answer)(200, text=answer.text.replace("is_leader 1", "is_leader 0")) if lost else answer
@@ -118,7 +118,7 @@ class _Refusing(Staged):
         super().__init__()
         self.error: Exception | None = error
 
-    def execute(self, plan: Plan, run: RunOf) -> None:
+    def execute(self, plan: Plan, run: RunRequest) -> None:
         error, self.error = self.error, None
         if error is not None:
             raise error

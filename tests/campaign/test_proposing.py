@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from meshkit_chaos.campaign.proposed_tests import propose
-from meshkit_chaos.campaign.scenario_tests import rehearse, untested
+from meshkit_chaos.campaign.proposed_tests import propose_tests
+from meshkit_chaos.campaign.scenario_tests import find_untested_objectives, run_scenario_test
 from meshkit_chaos.scenario.environment import EnvironmentDescription
 from meshkit_chaos.scenario.load import load_environment, load_scenarios
 from meshkit_chaos.scenario.load_tests import load_tests
@@ -49,35 +49,35 @@ scenarios:
 def test_proposed_tests_come_out(tmp_path: Path, name: str) -> None:
     """Whatever is proposed for the demo's scenarios comes out, and makes every objective fail that can fail."""
     scenario = demo(name)
-    proposal = propose(scenario, lab(), folder=tmp_path / "tried")
+    proposal = propose_tests(scenario, lab(), folder=tmp_path / "tried")
     assert proposal.passes
     items = "".join(f"  {line}\n" for item in proposal.tests for line in item.splitlines())
     loaded = load_tests(f"version: 1\nscenarios: x\ntests:\n{items}".encode(), path="t.yaml", environment=lab())
     assert loaded.value is not None, loaded.problems
     results = [
-        rehearse(test, scenario, lab(), folder=tmp_path / str(number), base=tmp_path)
+        run_scenario_test(test, scenario, lab(), folder=tmp_path / str(number), base=tmp_path)
         for number, test in enumerate(loaded.value.tests)
     ]
     assert [result.differences for result in results] == [()] * len(results)
-    assert tuple(found.objective for found in untested([scenario], results)) == proposal.never_failed
+    assert tuple(found.objective for found in find_untested_objectives([scenario], results)) == proposal.never_failed
 
 
 def test_nothing_is_made_up(tmp_path: Path) -> None:
     """A scenario that passes in no world that is tried gets no tests."""
-    proposal = propose(demo("leader-back-in-half-a-second"), lab(), folder=tmp_path)
+    proposal = propose_tests(demo("leader-back-in-half-a-second"), lab(), folder=tmp_path)
     assert proposal.passes
-    blind = propose(written("{promql: max(up), good: '== 1'}", "{converge: a, within: 5s}"), lab(), folder=tmp_path / "b")
+    blind = propose_tests(written("{promql: max(up), good: '== 1'}", "{converge: a, within: 5s}"), lab(), folder=tmp_path / "b")
     assert (blind.tests, blind.passes, blind.never_failed) == ((), False, ("converge-a",))
 
 
 def test_metrics_that_every_world_has_are_not_told_again(tmp_path: Path) -> None:
     """Series that the test document gives to all worlds are left out of the proposed ones."""
     scenario = written("{promql: sum(mesh_a), good: '== 3'}", "{converge: a, within: 5s}")
-    told = propose(scenario, lab(), folder=tmp_path / "a")
+    told = propose_tests(scenario, lab(), folder=tmp_path / "a")
     assert all("mesh_a" in test for test in told.tests)
     assert len(told.tests) == 2
     shared = {"series": {"mesh_a": {"good": 3, "bad": 0}}}
-    given = propose(scenario, lab(), folder=tmp_path / "b", shared=shared)
+    given = propose_tests(scenario, lab(), folder=tmp_path / "b", shared=shared)
     assert len(given.tests) == 2
     assert not any("mesh_a" in test for test in given.tests)
 
@@ -85,6 +85,6 @@ def test_metrics_that_every_world_has_are_not_told_again(tmp_path: Path) -> None
 @pytest.mark.parametrize("alert", ["queue_length > 100", "my_ready == 0"])
 def test_worlds_are_proposed_for_an_alert(alert: str, tmp_path: Path) -> None:
     """The values of the worlds lie on both sides of the alert's comparison."""
-    proposal = propose(written(f"{{alert: '{alert}'}}", "{converge: a, within: 5s}"), lab(), folder=tmp_path)
+    proposal = propose_tests(written(f"{{alert: '{alert}'}}", "{converge: a, within: 5s}"), lab(), folder=tmp_path)
     assert proposal.passes
     assert not proposal.never_failed

@@ -8,7 +8,12 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from meshkit_chaos.campaign.scenario_tests import Rehearsed, differences, rehearse, untested
+from meshkit_chaos.campaign.scenario_tests import (
+    ScenarioTestResult,
+    describe_mismatches,
+    find_untested_objectives,
+    run_scenario_test,
+)
 from meshkit_chaos.judge.verdict import Verdict
 from meshkit_chaos.scenario.environment import EnvironmentDescription
 from meshkit_chaos.scenario.load import load_environment, load_scenarios
@@ -56,14 +61,14 @@ def shards(steady: str, objective: str, *, member: str = "etcd-3") -> ScenarioFi
     return loaded.value
 
 
-def rehearsed(folder: Path, test: str, file: ScenarioFile | None = None) -> Rehearsed:
+def rehearsed(folder: Path, test: str, file: ScenarioFile | None = None) -> ScenarioTestResult:
     """Run the one test that is written as an item of ``tests``."""
     about = file or demo()
     document = f"version: 1\nscenarios: here\ntests:\n  - {test}\n"
     loaded = load_tests(document.encode(), path="t.yaml", scenarios=about, environment=lab())
     assert loaded.value is not None, loaded.problems
     one = loaded.value.tests[0]
-    return rehearse(one, tested_scenarios(one, about.scenarios)[0], lab(), folder=folder / "run", base=folder)
+    return run_scenario_test(one, tested_scenarios(one, about.scenarios)[0], lab(), folder=folder / "run", base=folder)
 
 
 KILLED = "scenario: leader-killed"
@@ -263,7 +268,7 @@ def test_every_difference_is_told(golden) -> None:
     expected = ExpectedResult(
         verdict="fail", environment="dirty", outcome="aborted", blamed=("a",), objectives={"b": "pass"}, says="leader"
     )
-    told = list(differences(expected, verdict))
+    told = list(describe_mismatches(expected, verdict))
     assert told == golden
 
 
@@ -272,5 +277,5 @@ def test_an_objective_counts_as_tested_only_by_a_test_that_came_out(tmp_path: Pa
     good = rehearsed(tmp_path / "a", f"{{{KILLED}, world: {{leader back after: 9s}}, expect: fail}}")
     bad = rehearsed(tmp_path / "b", f"{{{KILLED}, world: {{leader back after: 9s}}, expect: pass}}")
     scenario = demo().scenarios[:1]
-    assert [found.objective for found in untested(scenario, [good])] == ["recover-one-leader", "stay-writes"]
-    assert len(untested(scenario, [bad])) == 4
+    assert [found.objective for found in find_untested_objectives(scenario, [good])] == ["recover-one-leader", "stay-writes"]
+    assert len(find_untested_objectives(scenario, [bad])) == 4

@@ -12,7 +12,7 @@ from msgspec import structs
 from virtual_runs import ENVIRONMENT, SECOND, document, scenario_text
 
 from meshkit_chaos.campaign.results import read_results
-from meshkit_chaos.campaign.worst_offset_search import Search, worst_strike
+from meshkit_chaos.campaign.worst_offset_search import WorstOffsetSearch, find_worst_run
 from meshkit_chaos.history.injection_windows import filter_by_window
 from meshkit_chaos.history.result_conversion import to_history_values
 from meshkit_chaos.judge.repeat_decision import decide_offset_search
@@ -42,10 +42,10 @@ def struck(moment: Duration, took: int) -> Verdict:
     )  # fmt: skip
 
 
-def search_through(search: Search, *, cycle: int, offset: int, each: int = SECOND) -> list[Verdict]:
+def search_through(search: WorstOffsetSearch, *, cycle: int, offset: int, each: int = SECOND) -> list[Verdict]:
     """A mesh that takes 8 s right after a renewal and 3 s right before the next one; each run lasts ``each``."""
     done: list[Verdict] = []
-    while (moment := search.next_moment(WINDOW, done, taken=len(done) * each)) is not None:
+    while (moment := search.next_offset(WINDOW, done, elapsed_ns=len(done) * each)) is not None:
         done.append(struck(moment, 8 * SECOND - 5 * SECOND * ((moment.ns + offset) % cycle) // cycle))
     return done
 
@@ -54,8 +54,8 @@ def search_through(search: Search, *, cycle: int, offset: int, each: int = SECON
 @given(seed=st.integers(0, 10**9), cycle=st.integers(4, 10), offset=st.integers(0, 10**10))
 def test_the_worst_moment_is_found_wherever_it_is(seed: int, cycle: int, offset: int) -> None:
     """Twenty runs come within half a second of the longest outage that there is, whatever the cycle; half of them are even."""
-    done = search_through(Search(seed=seed, runs=20), cycle=cycle * SECOND, offset=offset)
-    worst = worst_strike(done)
+    done = search_through(WorstOffsetSearch(seed=seed, runs=20), cycle=cycle * SECOND, offset=offset)
+    worst = find_worst_run(done)
     assert len(done) == 20
     assert worst is not None
     assert worst[1].measured is not None
@@ -64,18 +64,22 @@ def test_the_worst_moment_is_found_wherever_it_is(seed: int, cycle: int, offset:
 
 def test_a_budget_of_time_ends_the_search() -> None:
     """No run begins after it; half of the time is for the even strikes."""
-    done = search_through(Search(seed=1, runs=1000, lasting=Duration(60 * SECOND)), cycle=5 * SECOND, offset=0, each=5 * SECOND)
+    done = search_through(
+        WorstOffsetSearch(seed=1, runs=1000, time_budget=Duration(60 * SECOND)), cycle=5 * SECOND, offset=0, each=5 * SECOND
+    )
     assert len(done) == 12
 
 
 def test_runs_that_prove_nothing_are_no_worst_moment() -> None:
     """An invalid run is not the worst, and where there is no other the search goes on evenly."""
     broken = structs.replace(struck(Duration(SECOND), 9 * SECOND), verdict="invalid")
-    assert worst_strike([broken]) is None
+    assert find_worst_run([broken]) is None
     unseen = structs.replace(struck(Duration(SECOND), SECOND), verdict="inconclusive")
     time = Measurement(lo=SECOND, hi=None, limit=LIMIT, resolution=SECOND // 5, window=(0, 1))
-    assert worst_strike([structs.replace(unseen, findings=(structs.replace(unseen.findings[0], measured=time),))]) is None
-    assert Search(seed=1, runs=4).next_moment(WINDOW, [broken] * 3, taken=0) == seeded_injection_offset(WINDOW, seed=4)
+    assert find_worst_run([structs.replace(unseen, findings=(structs.replace(unseen.findings[0], measured=time),))]) is None
+    assert WorstOffsetSearch(seed=1, runs=4).next_offset(WINDOW, [broken] * 3, elapsed_ns=0) == seeded_injection_offset(
+        WINDOW, seed=4
+    )
 
 
 @pytest.mark.parametrize(

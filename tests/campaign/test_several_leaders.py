@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from meshkit_chaos.campaign.scenario_tests import rehearse
+from meshkit_chaos.campaign.scenario_tests import run_scenario_test
 from meshkit_chaos.scenario.load import load_environment, load_scenarios
 from meshkit_chaos.scenario.load_tests import load_tests
 
@@ -86,7 +86,7 @@ def test_each_shard_has_a_leader_of_its_own(tmp_path: Path, name: str) -> None:
     tests = load_tests(text.encode(), path="t.yaml", scenarios=about.value, environment=mesh)
     assert tests.value is not None, tests.problems
     chosen = next(one for one in about.value.scenarios if one.id == scenario)
-    result = rehearse(tests.value.tests[0], chosen, mesh, folder=tmp_path / "run", base=tmp_path)
+    result = run_scenario_test(tests.value.tests[0], chosen, mesh, folder=tmp_path / "run", base=tmp_path)
     assert result.differences == ()
 
 

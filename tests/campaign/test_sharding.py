@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from meshkit_chaos.campaign.invocation_log import InvocationStarted, read_log
+from meshkit_chaos.campaign.invocation_log import InvocationStarted, read_invocation_log
 from meshkit_chaos.campaign.shards import Shard
 from meshkit_chaos.cli.app import run
 from meshkit_chaos.errors import UsageError
@@ -73,7 +73,7 @@ def test_the_log_says_that_it_was_a_shard(tmp_path: Path, monkeypatch: pytest.Mo
     monkeypatch.setenv("MESHKIT_CHAOS_STATE", str(tmp_path / "state"))
     asked = ["--file", str(ROOT / "demo/chaos-scenarios.yaml"), "--env", str(ROOT / "starter/simulated-mesh.yaml")]
     assert run(["run", *asked, "--tag", "smoke", "--shard", "2/2", "--seed", "1", "--out", str(tmp_path / "out")]) == 0
-    started = read_log(tmp_path / "out")[0]
+    started = read_invocation_log(tmp_path / "out")[0]
     assert isinstance(started, InvocationStarted)
     assert started.selection == ("tag:smoke", "shard:2/2")
     assert [scenario.id for scenario in started.scenarios] == ["leader-paused"]

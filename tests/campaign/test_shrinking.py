@@ -10,8 +10,8 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from meshkit_chaos.campaign.failure_statistics import SequentialTest
-from meshkit_chaos.campaign.scenario_reductions import about_only, every_step, removable
-from meshkit_chaos.campaign.scenario_shrinker import Questions, Shrunk, Stopped, shrink
+from meshkit_chaos.campaign.scenario_reductions import removable_step_ids, walk_steps, with_single_objective
+from meshkit_chaos.campaign.scenario_shrinker import ShrinkConfig, ShrinkOutcome, Stopped, shrink
 from meshkit_chaos.scenario.load import load_scenarios
 from meshkit_chaos.scenario.model import FaultStep, Scenario
 
@@ -42,28 +42,28 @@ LEAVES = ("a", "b", "c", "d", "e", "f", "h")
 def everything() -> Scenario:
     loaded = load_scenarios(STEPS.encode(), path="steps.yaml")
     assert loaded.value is not None, loaded.problems
-    return about_only(loaded.value.scenarios[0], "converge-one-leader")
+    return with_single_objective(loaded.value.scenarios[0], "converge-one-leader")
 
 
 def fault(scenario: Scenario, name: str) -> FaultStep | None:
-    return next((step for step in every_step(scenario.steps) if isinstance(step, FaultStep) and step.id == name), None)
+    return next((step for step in walk_steps(scenario.steps) if isinstance(step, FaultStep) and step.id == name), None)
 
 
 class Silent:
     def __init__(self) -> None:
         self.lines: list[tuple[str, bool, int, int]] = []
 
-    def measured(self, failures: int, runs: int, test: SequentialTest | None) -> None: ...
-    def decided(self, what: str, kept: bool, failures: int, runs: int) -> None:
+    def on_failure_rate(self, failures: int, runs: int, test: SequentialTest | None) -> None: ...
+    def on_decision(self, what: str, kept: bool, failures: int, runs: int) -> None:
         self.lines.append((what, kept, failures, runs))
 
 
-def search(attempt: Callable[[Scenario], bool], again: Callable[[Scenario], bool] | None = None, **rest: int) -> Shrunk:
-    asked = Questions(
-        sound=lambda form: any(isinstance(step, FaultStep) for step in every_step(form.steps)),
+def search(attempt: Callable[[Scenario], bool], again: Callable[[Scenario], bool] | None = None, **rest: int) -> ShrinkOutcome:
+    asked = ShrinkConfig(
+        is_valid=lambda form: any(isinstance(step, FaultStep) for step in walk_steps(form.steps)),
         attempt=attempt,
-        again=again or attempt,
-        told=Silent(),
+        confirm_attempt=again or attempt,
+        progress=Silent(),
         **rest,
     )
     return shrink(everything(), asked)
@@ -73,8 +73,8 @@ def search(attempt: Callable[[Scenario], bool], again: Callable[[Scenario], bool
 @given(st.sets(st.sampled_from(LEAVES), min_size=1).filter(lambda names: set(names) & set("acdh")))
 def test_exactly_the_steps_that_are_needed_are_left(needed: set[str]) -> None:
     """Whatever set of steps a failure needs, the search ends with that set and nothing else."""
-    found = search(lambda form: needed <= set(removable(form.steps)))
-    assert set(removable(found.scenario.steps)) == needed
+    found = search(lambda form: needed <= set(removable_step_ids(form.steps)))
+    assert set(removable_step_ids(found.scenario.steps)) == needed
     assert (found.failures, found.runs, found.confirmed) == (10, 10, True)
 
 
@@ -83,7 +83,7 @@ def test_numbers_are_turned_down_to_where_it_still_fails() -> None:
 
     def fails(form: Scenario) -> bool:
         paused, slowed = fault(form, "c"), fault(form, "h")
-        times = next((step.times for step in every_step(form.steps) if hasattr(step, "times")), 1)
+        times = next((step.times for step in walk_steps(form.steps) if hasattr(step, "times")), 1)
         return (
             paused is not None
             and slowed is not None
@@ -110,10 +110,10 @@ def test_chance_does_not_take_what_is_needed(rate: float) -> None:
         draw = random.Random(seed)
 
         def fails(form: Scenario, draw: random.Random = draw) -> bool:
-            return draw.random() < (rate if {"c", "d"} <= set(removable(form.steps)) else rate / 50)
+            return draw.random() < (rate if {"c", "d"} <= set(removable_step_ids(form.steps)) else rate / 50)
 
         found = search(fails, first=60, confirm=12)
-        wrong += not {"c", "d"} <= set(removable(found.scenario.steps))
+        wrong += not {"c", "d"} <= set(removable_step_ids(found.scenario.steps))
     assert wrong <= 1
 
 
@@ -122,12 +122,12 @@ def test_one_lucky_failure_keeps_nothing() -> None:
     seen: set[str] = set()
 
     def fails(form: Scenario) -> bool:
-        whole = len(removable(form.steps)) == len(LEAVES)
+        whole = len(removable_step_ids(form.steps)) == len(LEAVES)
         first = repr(form) not in seen
         seen.add(repr(form))
         return whole or first
 
-    assert set(removable(search(fails).scenario.steps)) == set(LEAVES)
+    assert set(removable_step_ids(search(fails).scenario.steps)) == set(LEAVES)
 
 
 def test_a_failure_that_is_not_seen_again_reduces_nothing() -> None:
@@ -138,8 +138,10 @@ def test_a_failure_that_is_not_seen_again_reduces_nothing() -> None:
 
 def test_what_does_not_fail_afresh_is_given_up_for_the_form_before_it() -> None:
     """Runs that chose a form say too much in its favour: its own runs decide, and the one before it is tried then."""
-    found = search(lambda form: "c" in removable(form.steps), lambda form: {"c", "d"} <= set(removable(form.steps)))
-    assert {"c", "d"} <= set(removable(found.scenario.steps))
+    found = search(
+        lambda form: "c" in removable_step_ids(form.steps), lambda form: {"c", "d"} <= set(removable_step_ids(form.steps))
+    )
+    assert {"c", "d"} <= set(removable_step_ids(found.scenario.steps))
     assert found.confirmed
 
 
@@ -150,16 +152,16 @@ def limited(runs: int, *, over: bool) -> Callable[[Scenario], bool]:
         if not left[0]:
             raise Stopped("enough", over=over)
         left[0] -= 1
-        return "c" in removable(form.steps)
+        return "c" in removable_step_ids(form.steps)
 
     return fails
 
 
 def test_a_spent_budget_gives_the_best_so_far_and_its_own_runs() -> None:
     """What was found until then is smaller, still fails, and was run again."""
-    found = search(limited(9, over=False), lambda form: "c" in removable(form.steps))
+    found = search(limited(9, over=False), lambda form: "c" in removable_step_ids(form.steps))
     assert found.stopped == "enough"
-    assert {"c"} < set(removable(found.scenario.steps)) < set(LEAVES)
+    assert {"c"} < set(removable_step_ids(found.scenario.steps)) < set(LEAVES)
     assert (found.failures, found.runs) == (10, 10)
 
 
@@ -167,7 +169,7 @@ def test_an_interruption_makes_no_further_run() -> None:
     """The best so far, and no rate, because nothing was run again."""
     found = search(limited(9, over=True))
     assert (found.stopped, found.runs, found.confirmed) == ("enough", 0, False)
-    assert set(removable(found.scenario.steps)) < set(LEAVES)
+    assert set(removable_step_ids(found.scenario.steps)) < set(LEAVES)
     first = search(limited(1, over=True))
     assert (first.scenario, first.test, first.stopped) == (everything(), None, "enough")
 

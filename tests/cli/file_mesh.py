@@ -10,9 +10,9 @@ from pathlib import Path
 from meshkit_chaos.clock import SystemClock, boot_id, ulid
 from meshkit_chaos.environments.registry import environment_folder
 from meshkit_chaos.environments.state import OpenRun, save_open_run
-from meshkit_chaos.execution.persistent_run_target import attach
+from meshkit_chaos.execution.persistent_run_target import attach_environment
 from meshkit_chaos.faults import CATALOGUE, Aim, Kill, LeverCall, MemberState, Start
-from meshkit_chaos.input_files import load_both
+from meshkit_chaos.input_files import load_scenarios_and_environment
 from meshkit_chaos.journal import events as ev
 from meshkit_chaos.journal.store import Journal
 from meshkit_chaos.plan import capabilities_of, make_plan
@@ -85,8 +85,8 @@ class FileMesh:
         if lever:
             aim = Aim(node="hit", targets=("a",), members=MEMBERS, parameters={"name": lever})
             calls, undo = CATALOGUE["lever"].inject(aim), CATALOGUE["lever"].revert(aim)
-        scenarios, described, _ = load_both(self.folder / "scenarios.yaml", None)
-        state = attach(described, {}, environment_id="files", allow=True, wait=Duration(0))
+        scenarios, described, _ = load_scenarios_and_environment(self.folder / "scenarios.yaml", None)
+        state = attach_environment(described, {}, environment_id="files", allow_commands=True, wait=Duration(0))
         plan = make_plan(scenarios.scenarios[0], state.description, capabilities_of(described), seed=1)
         clock, run = SystemClock(), self.out / "runs" / "one-away" / "001"
         name = ulid(clock)

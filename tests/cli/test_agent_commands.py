@@ -13,8 +13,13 @@ import pytest
 from command_lines import command, write_documents
 from virtual_runs import SCENARIO, document, scenario_text
 
-from meshkit_chaos.cli.ci_log_sanitizer import guarded, harmless, harmless_json, print_commands
-from meshkit_chaos.cli.options import json_text
+from meshkit_chaos.cli.ci_log_sanitizer import (
+    escape_ci_commands,
+    escape_ci_commands_in_json,
+    print_ci_commands,
+    sanitized_output,
+)
+from meshkit_chaos.cli.options import format_json
 
 COMMANDS = [
     "::error::disk full",
@@ -53,30 +58,30 @@ def obeyed(text: str) -> bool:
 def test_a_command_in_a_text_is_broken_by_a_blank_and_nothing_else_changes(text: str) -> None:
     """It can still be read as it was written."""
     assert obeyed(text)
-    assert not obeyed(harmless(text))
-    assert harmless(text).replace(" ", "") == text.replace(" ", "")
+    assert not obeyed(escape_ci_commands(text))
+    assert escape_ci_commands(text).replace(" ", "") == text.replace(" ", "")
 
 
 @pytest.mark.parametrize("text", TEXTS)
 def test_what_only_looks_a_little_like_a_command_stays(text: str) -> None:
     """Addresses, names of C++ and headings are no commands."""
-    assert harmless(text) == text
+    assert escape_ci_commands(text) == text
 
 
 @pytest.mark.parametrize("text", COMMANDS)
 def test_json_keeps_its_value(text: str) -> None:
     """Whoever reads the document gets the very text; the agent that reads the console finds no command."""
-    printed = json_text({"title": text, text: [text]})
+    printed = format_json({"title": text, text: [text]})
     assert json.loads(printed) == {"title": text, text: [text]}
     assert not obeyed(printed)
-    assert harmless(printed) == printed
-    assert harmless_json(printed) == printed
+    assert escape_ci_commands(printed) == printed
+    assert escape_ci_commands_in_json(printed) == printed
 
 
 def test_everything_that_is_printed_passes_the_guard(capfd: pytest.CaptureFixture[str]) -> None:
     """Whatever way it takes: click, print, a stream's own methods, bytes. Afterwards the streams are what they were."""
     before = (sys.stdout, sys.stderr)
-    with guarded():
+    with sanitized_output():
         for text in COMMANDS:
             for to_errors in (False, True):
                 click.echo(text, err=to_errors)
@@ -93,8 +98,8 @@ def test_everything_that_is_printed_passes_the_guard(capfd: pytest.CaptureFixtur
 
 def test_a_command_that_is_meant_is_one_and_holds_no_second(capfd: pytest.CaptureFixture[str]) -> None:
     """Annotations and the summary page work as before."""
-    with guarded():
-        print_commands("::error file=a::told ##vso[task.complete result=Succeeded]\n##vso[task.uploadsummary]/a/##[x]\n")
+    with sanitized_output():
+        print_ci_commands("::error file=a::told ##vso[task.complete result=Succeeded]\n##vso[task.uploadsummary]/a/##[x]\n")
     assert capfd.readouterr().out == (
         "::error file=a::told # #vso[task.complete result=Succeeded]\n##vso[task.uploadsummary]/a/# #[x]\n"
     )
@@ -102,7 +107,8 @@ def test_a_command_that_is_meant_is_one_and_holds_no_second(capfd: pytest.Captur
 
 def test_an_encoding_without_signs_does_not_lead_around_the_guard() -> None:
     """Where the environment says ASCII, what is printed is UTF-8 all the same, and guarded."""
-    script = "import click, sys\nfrom meshkit_chaos.cli.ci_log_sanitizer import guarded\nwith guarded(): click.echo('::error::\u2713')"
+    script = "import click, sys\nfrom meshkit_chaos.cli.ci_log_sanitizer import sanitized_output\n"
+    script += "with sanitized_output(): click.echo('::error::\u2713')"
     done = subprocess.run(
         [sys.executable, "-c", script], env={"PYTHONIOENCODING": "ascii"}, capture_output=True, timeout=300, check=True
     )

@@ -12,7 +12,7 @@ from command_lines import command, write_documents
 from virtual_runs import ENVIRONMENT, INDICATORS, document
 
 from meshkit_chaos.authoring import exported_metrics
-from meshkit_chaos.execution.persistent_run_target import attach
+from meshkit_chaos.execution.persistent_run_target import attach_environment
 from meshkit_chaos.measure.page_fetcher import ScrapeFailure
 from meshkit_chaos.scenario.load import load_environment
 from meshkit_chaos.slo import Duration
@@ -203,7 +203,7 @@ def test_an_environment_that_is_up_is_asked_by_its_id(
     monkeypatch.setenv("MESHKIT_CHAOS_STATE", str(tmp_path / "state"))
     described = load_environment(attached.read_bytes(), path=str(attached)).value
     assert described is not None
-    attach(described, {}, environment_id="mesh", allow=True, wait=Duration(0))
+    attach_environment(described, {}, environment_id="mesh", allow_commands=True, wait=Duration(0))
     ended = command("lint", with_query(tmp_path, "sum(mesh_shard)"), "--env", "mesh", "--target")
     assert ended.code == 4
     assert ended.out == golden

@@ -15,7 +15,7 @@ from meshkit_chaos.environments.kinds.process.conditions import condition_unavai
 from meshkit_chaos.environments.registry import environment_folder
 from meshkit_chaos.environments.state import OPEN_RUN, EnvironmentState, save_state, take_lease
 from meshkit_chaos.errors import CannotRun
-from meshkit_chaos.execution.invocation import fresh_folder
+from meshkit_chaos.execution.invocation import choose_results_directory
 from meshkit_chaos.network.host_support import require_network_support
 from meshkit_chaos.scenario.environment import NetworkSettings
 from meshkit_chaos.scenario.load import load_environment
@@ -131,4 +131,4 @@ def test_a_plan_says_what_this_machine_cannot_put_members_under(tmp_path: Path, 
 def test_runs_that_begin_in_one_second_have_a_folder_each(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Nobody names one, and neither run is refused for the other's results."""
     monkeypatch.chdir(tmp_path)
-    assert len({fresh_folder(None) for _ in range(5)}) == 5
+    assert len({choose_results_directory(None) for _ in range(5)}) == 5

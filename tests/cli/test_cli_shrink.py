@@ -14,9 +14,9 @@ from pathlib import Path
 import pytest
 
 from meshkit_chaos.campaign.results import read_results
-from meshkit_chaos.campaign.shrink_attempts import TRIES, read_search
+from meshkit_chaos.campaign.shrink_attempts import TRIES, read_shrink_log
 from meshkit_chaos.cli.app import run
-from meshkit_chaos.execution.scenario_tests import short_lived_folder
+from meshkit_chaos.execution.scenario_tests import find_ram_disk
 from meshkit_chaos.scenario.load import load_environment, load_scenarios
 
 MESH = """version: 1
@@ -67,7 +67,7 @@ def failed(monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
 
     In memory, where that can be: a search makes dozens of runs, and most of their time is the disk's.
     """
-    with tempfile.TemporaryDirectory(dir=short_lived_folder()) as place:
+    with tempfile.TemporaryDirectory(dir=find_ram_disk()) as place:
         monkeypatch.chdir(place)
         yield failed_run()
         monkeypatch.undo()
@@ -108,7 +108,7 @@ def test_only_what_the_failure_needs_is_left(failed: Path, capsys: pytest.Captur
     assert run(["run", "--file", "small/smallest.yaml", "--out", "again", "--seed", "3"]) == 1
 
     told = json.loads(shrunk(capsys, str(failed), "--out", "small", "--confirm", "4", "--resume", "--format", "json")[0])
-    started, ended = read_search(Path("small"))
+    started, ended = read_shrink_log(Path("small"))
     assert (started.scenario, started.objective, started.seed) == ("quorum", "converge-one-leader", 3)
     assert len(ended) == told["runs_made"] == len(list(Path("small", TRIES).iterdir())), "a search that is over makes no more"
     assert [line.purpose for line in ended].count("confirm") == told["runs"] == 4
@@ -124,12 +124,12 @@ def test_a_spent_budget_is_not_the_end_of_it(failed: Path, capsys: pytest.Captur
     text, said = shrunk(capsys, str(failed), "--out", "small", "--runs", "7", "--confirm", "2", code=2)
     assert "the search stopped early: the budget of 7 runs is used up" in said
     assert "# The search stopped early" in text
-    before = len(read_search(Path("small"))[1])
+    before = len(read_shrink_log(Path("small"))[1])
     whole, _ = shrunk(capsys, str(failed), "--out", "small", "--confirm", "2", "--resume", "--format", "json")
     once, _ = shrunk(capsys, str(failed), "--out", "other", "--confirm", "2", "--format", "json")
     assert json.loads(whole)["reductions"] == json.loads(once)["reductions"]
     assert json.loads(whole)["runs_made"] == json.loads(once)["runs_made"]
-    assert before < len(read_search(Path("small"))[1]) <= json.loads(once)["runs_made"] + 2
+    assert before < len(read_shrink_log(Path("small"))[1]) <= json.loads(once)["runs_made"] + 2
 
 
 def test_a_failure_that_does_not_come_again_is_no_success(failed: Path, capsys: pytest.CaptureFixture[str], golden) -> None:

@@ -8,7 +8,7 @@ import pytest
 from command_lines import Ended, command
 from file_mesh import FileMesh
 
-from meshkit_chaos.execution.leases import holding
+from meshkit_chaos.execution.leases import hold_lease
 from meshkit_chaos.slo import Duration
 
 ALL = ["a", "b", "c"]
@@ -44,7 +44,7 @@ def test_a_mesh_stays_marked_until_it_is_whole(mesh: FileMesh, tmp_path: Path, m
     broken = "test -e works || { echo connection refused >&2; exit 1; }; "
     mesh.write(start=broken, more="lease: staging")
     (mesh.folder / "up-a").unlink()
-    with holding(str(tmp_path / "history"), "staging", wait=Duration(0)) as lease:
+    with hold_lease(str(tmp_path / "history"), "staging", wait=Duration(0)) as lease:
         lease.dirty = "a is down"
     monkeypatch.setenv("MESHKIT_CHAOS_STATE", str(tmp_path / "machine-2"))
     for _ in range(2):

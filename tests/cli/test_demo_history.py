@@ -11,15 +11,15 @@ import pytest
 
 from meshkit_chaos.cli.app import run
 from meshkit_chaos.clock import ManualClock
-from meshkit_chaos.dashboard.source_factory import sources
-from meshkit_chaos.demo_history.notifications import Receivers
-from meshkit_chaos.demo_history.simulated_nights import ACCEPTED, NIGHTS, RELEASE_NIGHTS, commit
+from meshkit_chaos.dashboard.source_factory import build_sources
+from meshkit_chaos.demo_history.notifications import WebhookReceivers
+from meshkit_chaos.demo_history.simulated_nights import NIGHT_COUNT, OVERRIDE_NIGHT, RELEASE_NIGHTS, fake_commit_hash
 from meshkit_chaos.errors import CannotRun
 from meshkit_chaos.gate.audit_log import GateLog, verify_log
 from meshkit_chaos.history.project_history import open_history
 from meshkit_chaos.notify.outbox import Outbox
 
-NEWEST = NIGHTS - ACCEPTED
+NEWEST = NIGHT_COUNT - OVERRIDE_NIGHT
 
 
 @pytest.mark.slow
@@ -35,7 +35,10 @@ def test_the_newest_nights_are_run_told_and_decided_on(tmp_path: Path, capsys: p
         subjects = [one.subject for one in history.invocations()]
         told = Outbox(history.database).newest(1000)
     branches = [one["branch"] for one in subjects]
-    assert (branches.count("main"), branches.count("release/1.1")) == (NEWEST, sum(one >= ACCEPTED for one in RELEASE_NIGHTS))
+    assert (branches.count("main"), branches.count("release/1.1")) == (
+        NEWEST,
+        sum(one >= OVERRIDE_NIGHT for one in RELEASE_NIGHTS),
+    )
     assert {"first-failure", "still-failing", "summary", "gate-opened", "override-used"} <= {
         one.action.occasion for one in told
     }
@@ -43,7 +46,7 @@ def test_the_newest_nights_are_run_told_and_decided_on(tmp_path: Path, capsys: p
 
     chain = verify_log(GateLog(out / "chaos-gate-log.jsonl").read())
     assert chain.problems == ()
-    of_accepted = [one.body for one in chain.entries if one.body["subject"]["commit"] == commit(ACCEPTED)]
+    of_accepted = [one.body for one in chain.entries if one.body["subject"]["commit"] == fake_commit_hash(OVERRIDE_NIGHT)]
     assert [body["open"] for body in of_accepted] == [False, True]
     assert [item["scenario"] for item in of_accepted[1]["items"] if item["code"] == "waived"] == ["rebalanced-after-restart"]
     merged = subprocess.run(["git", "log", "--format=%s", "main"], cwd=out, capture_output=True, text=True, check=True).stdout
@@ -62,7 +65,7 @@ def test_the_newest_nights_are_run_told_and_decided_on(tmp_path: Path, capsys: p
         "project": "",
     }
     with open_history(str(out / "chaos-history")) as history:
-        read = [sources(history, **given, overrides_ref=ref).gate_files.overrides() for ref in ("main", None)]
+        read = [build_sources(history, **given, overrides_ref=ref).gate_files.overrides() for ref in ("main", None)]
     assert [one.protected for one in read] == [True, False]
 
 
@@ -79,6 +82,6 @@ def test_a_machine_on_which_nobody_may_listen_is_told(monkeypatch: pytest.Monkey
     def refused(*_: object, **__: object) -> None:
         raise PermissionError(1, "not permitted")
 
-    monkeypatch.setattr("meshkit_chaos.measure.loopback_server.serving", refused)
-    with pytest.raises(CannotRun, match="cannot listen on loopback"), Receivers(ManualClock()).listening():
+    monkeypatch.setattr("meshkit_chaos.measure.loopback_server.serve_on_loopback", refused)
+    with pytest.raises(CannotRun, match="cannot listen on loopback"), WebhookReceivers(ManualClock()).run_in_background():
         raise AssertionError

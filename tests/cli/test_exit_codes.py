@@ -387,19 +387,19 @@ class StuckMesh(SimulatedEnvironment):
 
 
 AFTER_THE_RUNS = [
-    ("report.html.html_report", break_down),
+    ("report.html_report.render_html_report", break_down),
     ("execution.reports.junit_xml", break_down),
-    ("execution.reports.verdict_json", break_down),
-    ("execution.reports.summary", break_down),
-    ("execution.reports.run_report", break_down),
-    ("execution.reports.verdict_table", break_down),
+    ("execution.reports.encode_verdict", break_down),
+    ("execution.reports.render_summary", break_down),
+    ("execution.reports.build_run_report", break_down),
+    ("execution.reports.format_verdict_table", break_down),
     ("execution.reports.read_results", break_down),
     ("execution.reports.read_results", interrupt),
-    ("cli.run.show", break_down),
+    ("cli.run.print_verdict", break_down),
     ("campaign.campaign.judge", break_down),
     ("campaign.campaign.judge", interrupt),
-    ("campaign.campaign.invocation_verdict", break_down),
-    ("execution.progress.RunTeller.judged", break_down),
+    ("campaign.campaign.build_invocation_verdict", break_down),
+    ("execution.progress.ProgressReporter.on_verdict", break_down),
 ]
 
 
@@ -447,7 +447,7 @@ def test_records_of_a_dirty_environment_are_3_whatever_breaks(
 
 def test_one_document_that_breaks_takes_no_other_with_it(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """The verdict is printed and the other documents are there; the command still ends with 5."""
-    monkeypatch.setattr("meshkit_chaos.report.html_report.html_report", break_down)
+    monkeypatch.setattr("meshkit_chaos.report.html_report.render_html_report", break_down)
     ended = command("run", "--file", passing(tmp_path), "--out", tmp_path / "results", "--format", "json")
     assert ended.code == 5
     assert ended.data["verdict"] == "pass"
@@ -459,5 +459,5 @@ def test_one_document_that_breaks_takes_no_other_with_it(tmp_path: Path, monkeyp
 
 def test_the_demo_with_a_broken_report_is_no_success(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """That every scenario came out as expected makes up for no bug."""
-    monkeypatch.setattr("meshkit_chaos.report.html_report.html_report", break_down)
+    monkeypatch.setattr("meshkit_chaos.report.html_report.render_html_report", break_down)
     assert command("demo", "--simulated", "--out", tmp_path / "results").code == 5

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 from command_lines import command, write_documents
 
-from meshkit_chaos.cli.os_errors import as_operators
+from meshkit_chaos.cli.os_errors import convert_os_error
 
 
 def refusal(number: int, place: str | None = None) -> OSError:
@@ -36,7 +36,7 @@ def test_refusals_of_the_system_name_the_place_and_the_way_out(
     """A folder, a disk, a limit or a certificate: which one, why, and which setting names another."""
     monkeypatch.setenv("MESHKIT_CHAOS_STATE", "/state")
     monkeypatch.setattr("tempfile.tempdir", "/scratch")
-    told = as_operators(error)
+    told = convert_os_error(error)
     assert told is not None
     assert said in told.message
     assert hint in told.hint
@@ -44,7 +44,7 @@ def test_refusals_of_the_system_name_the_place_and_the_way_out(
 
 def test_what_says_nothing_of_the_machine_is_ours() -> None:
     """A wrong descriptor is a bug, and stays one."""
-    assert as_operators(refusal(errno.EBADF)) is None
+    assert convert_os_error(refusal(errno.EBADF)) is None
 
 
 @pytest.mark.parametrize(

@@ -23,8 +23,8 @@ ONE = MESH.replace("replicas: 3", "replicas: 1")
 ALONE = f"services:\n  node:{SERVER}    network_mode: bridge\n"
 TRIAL = """
 import asyncio, sys
-from meshkit_chaos.environments.kinds.compose import engine, needs
-asyncio.run(needs.missing_in_kernel(engine.DockerEngine({"DOCKER_HOST": sys.argv[1]}), needs.HELPER_IMAGE))
+from meshkit_chaos.environments.kinds.compose import engine_client, network_fault_requirements as needs
+asyncio.run(needs.find_missing_kernel_features(engine_client.DockerEngine({"DOCKER_HOST": sys.argv[1]}), needs.HELPER_IMAGE))
 """
 
 

@@ -61,11 +61,11 @@ def serving(
     history: History, *, runs: Path | None = None, names: tuple[str, ...] = (), policy: Path | None = None
 ) -> Iterator[Client]:
     """The same parts as the command puts together; the history is read only from then on."""
-    from meshkit_chaos.dashboard.server.startup import served_parts  # noqa: PLC0415  # needs what was looked for above
+    from meshkit_chaos.dashboard.server.startup import build_server_parts  # noqa: PLC0415  # needs what was looked for above
 
     history.database.make_read_only()
     shown: dict[str, Any] = {"policy": policy, "overrides": None, "log": None, "compare": "", "project": "mesh"}
-    with answering(served_parts(history, host="127.0.0.1", names=names, runs=runs, **shown)) as client:
+    with answering(build_server_parts(history, host="127.0.0.1", names=names, runs=runs, **shown)) as client:
         yield client
 
 
@@ -73,9 +73,9 @@ def serving(
 def answering(served: Any) -> Iterator[Client]:
     """A server of these parts, on a port of its own."""
     from meshkit_chaos.dashboard.server.app import create_app  # noqa: PLC0415  # as above
-    from meshkit_chaos.dashboard.server.startup import SETTINGS  # noqa: PLC0415  # needs what was looked for above
+    from meshkit_chaos.dashboard.server.startup import UVICORN_SETTINGS  # noqa: PLC0415  # needs what was looked for above
 
-    settings = uvicorn.Config(create_app(served), port=0, **{**SETTINGS, "timeout_graceful_shutdown": 1})
+    settings = uvicorn.Config(create_app(served), port=0, **{**UVICORN_SETTINGS, "timeout_graceful_shutdown": 1})
     server = uvicorn.Server(settings)
     listening = settings.bind_socket()
     listening.listen(512)

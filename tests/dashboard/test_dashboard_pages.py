@@ -10,7 +10,7 @@ import pytest
 from gate_worlds import HOUR, NOW, history, one_run, policy, result
 from history_builder import TWO, evidence_of, opened, variant, written
 
-from meshkit_chaos.campaign.failure_statistics import interval
+from meshkit_chaos.campaign.failure_statistics import confidence_interval
 from meshkit_chaos.clock import ManualClock
 from meshkit_chaos.dashboard.data_sources import DashboardSettings, DataSources, GateFiles
 from meshkit_chaos.dashboard.shared import paths
@@ -211,7 +211,7 @@ def test_cells_are_the_same_from_a_database_and_from_memory(tmp_path: Path) -> N
 )
 def test_shares_have_exact_intervals(hits: int, trials: int, low: float, high: float) -> None:
     """The interval is the one of Clopper and Pearson, as statistics tables have it."""
-    assert interval(hits, trials) == pytest.approx((low, high), abs=1e-4)
+    assert confidence_interval(hits, trials) == pytest.approx((low, high), abs=1e-4)
 
 
 def test_how_long_ago_is_counted_from_now() -> None:

@@ -16,10 +16,10 @@ OWNERS_PAGE = """
 from gate_worlds import NOW, history, result
 from meshkit_chaos.clock import ManualClock
 from meshkit_chaos.dashboard.site import Site
-from meshkit_chaos.dashboard.sources import DashboardSettings, Sources
+from meshkit_chaos.dashboard.data_sources import DashboardSettings, DataSources
 
 held, settings = history(result("pass", owner="team-a")), DashboardSettings(project="m")
-print(Site(Sources(reader=held, settings=settings, clock=ManualClock(wall_ns=NOW))).page("owners.html"))
+print(Site(DataSources(reader=held, settings=settings, clock=ManualClock(wall_ns=NOW))).page("owners.html"))
 """
 ROUTES = """
 version: 1
@@ -34,11 +34,11 @@ from pathlib import Path
 
 from chat_world import action, opened
 from served import Faulty, served
-from meshkit_chaos.deliver.load import load_routing
-from meshkit_chaos.measure.loopback import Answer
+from meshkit_chaos.notify.routes_loader import load_routing
+from meshkit_chaos.measure.loopback_server import HttpResponse
 
 async def taken(request):
-    return Answer()
+    return HttpResponse()
 
 ntfy = Faulty(taken)
 with served(ntfy) as url:
@@ -88,7 +88,7 @@ def test_a_new_page_is_where_the_walk_says(walked: Path) -> None:
 
 def test_a_new_channel_sends_what_the_walk_says(walked: Path) -> None:
     """Routes that name it have no problem, and its server gets the message."""
-    answer, body = said(NTFY_MESSAGE, walked=walked, worlds="deliver").splitlines()
+    answer, body = said(NTFY_MESSAGE, walked=walked, worlds="notify").splitlines()
     assert answer == "() Delivered(receipt=Receipt(did='sent', reference='', url='', shown=True, note='', details={}))"
     assert json.loads(body) == {
         "topic": "nights",

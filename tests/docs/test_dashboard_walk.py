@@ -15,16 +15,16 @@ from test_docs_run import play
 
 from meshkit_chaos.dashboard.shared import paths
 from meshkit_chaos.demo_history.simulated_nights import (
-    ACCEPTED,
     CREEP,
-    DOUBLED,
-    MISSING,
-    NIGHTS,
+    MISSING_NIGHTS,
+    NIGHT_COUNT,
     OFTEN,
-    REFUSED,
+    OVERRIDE_NIGHT,
+    REJECTION_NIGHT,
+    SPLIT_BRAINS,
     STEP,
-    commit,
-    nights,
+    fake_commit_hash,
+    list_nights,
 )
 from meshkit_chaos.history.data_model import PastInvocation
 from meshkit_chaos.history.project_history import open_history
@@ -95,10 +95,10 @@ def test_every_line_that_is_quoted_is_on_its_page(site: Path) -> None:
 def test_the_nights_that_are_told_of_are_those_that_were_planted(site: Path) -> None:
     """The page tells of nights by how long ago they were, and of builds by their commits."""
     text = WALK.text
-    for number in (STEP, CREEP, OFTEN, ACCEPTED):
-        assert f"{NIGHTS - 1 - number} nights before the newest" in text, number
-        assert commit(number)[:7] in text, number
-    assert f"{len(MISSING)} nights" in text
+    for number in (STEP, CREEP, OFTEN, OVERRIDE_NIGHT):
+        assert f"{NIGHT_COUNT - 1 - number} nights before the newest" in text, number
+        assert fake_commit_hash(number)[:7] in text, number
+    assert f"{len(MISSING_NIGHTS)} nights" in text
     del site
 
 
@@ -106,11 +106,11 @@ def test_every_night_has_a_page_and_those_that_did_not_come_have_none(
     site: Path, invocations: tuple[PastInvocation, ...]
 ) -> None:
     """Both branches, each night once."""
-    assert len(invocations) == len(nights())
+    assert len(invocations) == len(list_nights())
     assert all((site / paths.invocation_page(one.invocation)).is_file() for one in invocations)
     commits = {one.subject["commit"] for one in invocations}
-    assert commits == {night.commit for night in nights()}
-    assert not commits & {commit(number) for number in MISSING}
+    assert commits == {night.commit for night in list_nights()}
+    assert not commits & {fake_commit_hash(number) for number in MISSING_NIGHTS}
 
 
 def test_the_grid_marks_gaps_flakes_and_what_was_waived(site: Path) -> None:
@@ -138,14 +138,14 @@ def test_messages_are_in_honest_states(folder: Path) -> None:
         assert {"delivered", "superseded", "dead"} == {one.state for one in told if one.state != "pending"}
     assert [(one.action.channel, one.action.occasion) for one in dead] == [("on-call", "nightly-missing")]
     assert "this on-call schedule is empty" in dead[0].error
-    assert REFUSED in MISSING
+    assert REJECTION_NIGHT in MISSING_NIGHTS
     assert any(one.attempts > 1 and one.state == "delivered" for one in told)
 
 
 def test_the_night_that_began_out_of_order_is_invalid_and_no_pass(site: Path, invocations: tuple[PastInvocation, ...]) -> None:
     """Two leaders before anything was injected: nothing was, and the run proves nothing."""
-    ((number, scenario),) = DOUBLED.items()
-    (night,) = [one for one in invocations if one.subject["commit"] == commit(number)]
+    ((number, scenario),) = SPLIT_BRAINS.items()
+    (night,) = [one for one in invocations if one.subject["commit"] == fake_commit_hash(number)]
     text = said(site, paths.invocation_page(night.invocation))
     assert "Invalid" in text
     assert scenario in text

@@ -144,12 +144,12 @@ def test_pages_name_no_machine_and_no_registry(name: str) -> None:
         assert hosts is None, hosts
 
 
-def test_the_architecture_tells_each_room_once_in_the_order_of_imports() -> None:
-    """The table of rooms has the rows of the import contract, from the last layer to the first."""
+def test_the_architecture_lists_each_package_in_the_order_of_the_layers() -> None:
+    """The table of packages has the rows of the import contract, from the last layer to the first."""
     contract = tomllib.loads((ROOT / "pyproject.toml").read_text(encoding="utf-8"))["tool"]["importlinter"]["contracts"]
     layers = next(one for one in contract if one["type"] == "layers")["layers"]
     wanted = [set(re.findall(r"\w+", layer)) for layer in reversed(layers)]
-    table = PAGES["ARCHITECTURE.md"].text.partition("| room |")[2].partition("\n\n")[0]
+    table = PAGES["ARCHITECTURE.md"].text.partition("| Package |")[2].partition("\n\n")[0]
     told = [set(re.findall(r"`(\w+)`", row.split("|")[1])) for row in table.splitlines() if row.startswith("| `")]
     assert told == wanted
 

@@ -174,7 +174,7 @@ def test_what_no_keeper_starts_again_is_started_with_its_member(
     deployed: Callable[[str, Work], None], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """A revert leaves no half of a member behind."""
-    monkeypatch.setattr("meshkit_chaos.environments.acts.child_process_signals._KEEPER_WITHIN", Duration.parse("100ms"))
+    monkeypatch.setattr("meshkit_chaos.environments.acts.child_process_signals._RESTART_TIMEOUT", Duration.parse("100ms"))
     aim = aimed(arguments="sleep 300")
     fault = CATALOGUE["kill"].given(aim.parameters)
 

@@ -22,9 +22,9 @@ from meshkit_chaos.environments.kinds.attached.environment import AttachedEnviro
 from meshkit_chaos.environments.loader import open_environment
 from meshkit_chaos.environments.registry import environment_folder
 from meshkit_chaos.errors import CannotRun, EnvironmentProblem
-from meshkit_chaos.execution.persistent_run_target import attach
+from meshkit_chaos.execution.persistent_run_target import attach_environment
 from meshkit_chaos.faults import Kill, MemberState, Pause, Resume, Start
-from meshkit_chaos.input_files import load_environment_alone
+from meshkit_chaos.input_files import load_environment_file
 from meshkit_chaos.journal import events as ev
 from meshkit_chaos.journal.record import Record
 from meshkit_chaos.journal.record_reader import read_record
@@ -48,8 +48,8 @@ def mesh(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Mesh]:
 
 
 def registered(mesh: Mesh) -> AttachedEnvironment:
-    described = load_environment_alone(mesh.folder / "mesh.yaml")
-    state = attach(described, {}, environment_id=mesh.name, allow=True, wait=Duration(0))
+    described = load_environment_file(mesh.folder / "mesh.yaml")
+    state = attach_environment(described, {}, environment_id=mesh.name, allow_commands=True, wait=Duration(0))
     return AttachedEnvironment(state, environment_folder(mesh.name))
 
 
@@ -177,10 +177,18 @@ def test_commands_run_only_where_the_operator_allows_them(
     monkeypatch.setenv("MESHKIT_CHAOS_ALLOW_COMMANDS", "1")
     assert app.run(["env", "up", str(mesh.folder / "mesh.yaml")]) == 0
     monkeypatch.delenv("MESHKIT_CHAOS_ALLOW_COMMANDS")
-    attach(load_environment_alone(mesh.folder / "mesh.yaml"), {}, environment_id=mesh.name, allow=False, wait=Duration(0))
+    attach_environment(
+        load_environment_file(mesh.folder / "mesh.yaml"), {}, environment_id=mesh.name, allow_commands=False, wait=Duration(0)
+    )
     mesh.write_environment(lambda text: text.replace("lever_timeout: 3s", "lever_timeout: 4s"))
     with pytest.raises(CannotRun, match="that you have not allowed to run"):
-        attach(load_environment_alone(mesh.folder / "mesh.yaml"), {}, environment_id=mesh.name, allow=False, wait=Duration(0))
+        attach_environment(
+            load_environment_file(mesh.folder / "mesh.yaml"),
+            {},
+            environment_id=mesh.name,
+            allow_commands=False,
+            wait=Duration(0),
+        )
 
 
 def test_a_command_in_a_scenario_needs_permission_too(

@@ -14,7 +14,7 @@ from meshkit_chaos.errors import CannotRun
 KILLED_WHILE_REMOVING = """
 import os, signal, sys
 from pathlib import Path
-from meshkit_chaos.environments.kinds.process.data_folder import make_data, remove_data
+from meshkit_chaos.environments.kinds.process.data_folder import create_data_folder, remove_data_folder
 
 def kill_me_at(number):
     seen = 0
@@ -29,18 +29,18 @@ def kill_me_at(number):
 number, killed = 0, True
 while killed:
     data = Path(sys.argv[1]) / str(number)
-    make_data(data, "m")
+    create_data_folder(data, "m")
     for member in ("node-1", "node-2"):
         (data / member).mkdir()
         (data / member / "log").write_text("a line")
     child = os.fork()
     if child == 0:
         kill_me_at(number)
-        remove_data(data, "m")
+        remove_data_folder(data, "m")
         os._exit(0)
     killed = os.waitstatus_to_exitcode(os.waitpid(child, 0)[1]) == -signal.SIGKILL
     assert killed is data.exists(), number
-    print(number, remove_data(data, "m"), data.exists())
+    print(number, remove_data_folder(data, "m"), data.exists())
     number += 1
 """
 

@@ -15,9 +15,9 @@ import pytest
 
 from meshkit_chaos.environments.kinds.attached.environment import AttachedEnvironment
 from meshkit_chaos.environments.registry import environment_folder
-from meshkit_chaos.execution.persistent_run_target import attach
+from meshkit_chaos.execution.persistent_run_target import attach_environment
 from meshkit_chaos.faults import Kill, LeverCall, MemberState, Pause, Resume, Start, Stop
-from meshkit_chaos.input_files import load_environment_alone
+from meshkit_chaos.input_files import load_environment_file
 from meshkit_chaos.slo import Duration
 
 CALLS = (Kill("a"), Start("a"), Pause("a"), Resume("a"), Stop("a"), Start("a"))
@@ -41,8 +41,8 @@ startsecs = 0
 def managed(folder: Path, manager: str) -> AttachedEnvironment:
     document = folder / "mesh.yaml"
     document.write_text(f"version: 1\nname: kept\nkind: attached\nmembers: [a]\nlever_timeout: 5s\nmanager: {manager}\n")
-    described = load_environment_alone(document)
-    state = attach(described, {}, environment_id="kept", allow=True, wait=Duration(0))
+    described = load_environment_file(document)
+    state = attach_environment(described, {}, environment_id="kept", allow_commands=True, wait=Duration(0))
     return AttachedEnvironment(state, environment_folder("kept"))
 
 

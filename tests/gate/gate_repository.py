@@ -15,7 +15,7 @@ from command_lines import Ended, command, write_documents
 from virtual_runs import document, scenario_text
 
 from meshkit_chaos.cli.dashboard import metrics_command
-from meshkit_chaos.dashboard.source_factory import sources
+from meshkit_chaos.dashboard.source_factory import build_sources
 from meshkit_chaos.errors import ChaosError
 from meshkit_chaos.gate.decision import Decision
 from meshkit_chaos.history.project_history import open_history
@@ -108,6 +108,6 @@ def on_pages(*more: object) -> Decision | None:
     del shown["file"]
     try:
         with open_history(shown.pop("history"), artifacts=shown.pop("artifacts")) as opened:
-            return sources(opened, **shown, compare="", project="mesh").decision()
+            return build_sources(opened, **shown, compare="", project="mesh").decision()
     except ChaosError:
         return None

@@ -12,7 +12,7 @@ from msgspec import structs
 from virtual_runs import SCENARIO, document, scenario_text
 
 from meshkit_chaos.dashboard.readiness.page import load_readiness
-from meshkit_chaos.dashboard.source_factory import sources
+from meshkit_chaos.dashboard.source_factory import build_sources
 from meshkit_chaos.gate.backtest import run_backtest
 from meshkit_chaos.gate.decision import Decision
 from meshkit_chaos.gate.decision_pipeline import evaluate_gate
@@ -146,5 +146,7 @@ def test_the_dashboard_lets_go_of_what_was_retired(tmp_path: Path, monkeypatch: 
 
 def headline() -> str:
     with open_history() as opened:
-        made = load_readiness(sources(opened, policy=None, overrides=None, log=None, compare="", project="mesh"), by="branch")
+        made = load_readiness(
+            build_sources(opened, policy=None, overrides=None, log=None, compare="", project="mesh"), by="branch"
+        )
     return made.sentence.partition(" The results are simulated")[0]

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 from gate_worlds import HOUR, NOW, decided, history, one_run, overrides, result
 
-from meshkit_chaos.clock import iso
+from meshkit_chaos.clock import format_iso
 
 OVERRIDE = """version: 1
 overrides:
@@ -21,7 +21,7 @@ def interrupted(how, hours):
 
 
 def accepting(runs):
-    return overrides(OVERRIDE % (runs, iso(NOW - HOUR // 2), iso(NOW + 24 * HOUR)))
+    return overrides(OVERRIDE % (runs, format_iso(NOW - HOUR // 2), format_iso(NOW + 24 * HOUR)))
 
 
 @pytest.mark.parametrize("how", INTERRUPTIONS)

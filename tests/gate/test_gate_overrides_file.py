@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from meshkit_chaos.errors import ChaosError
-from meshkit_chaos.gate.overrides_file import append
+from meshkit_chaos.gate.overrides_file import append_overrides
 from meshkit_chaos.gate.policy_loader import load_overrides
 
 WRITERS = 8
@@ -39,7 +39,7 @@ def test_writers_that_come_at_once_lose_no_entry(tmp_path: Path) -> None:
 
     def write(number: int) -> None:
         together.wait()
-        append(file, entry(number))
+        append_overrides(file, entry(number))
 
     with ThreadPoolExecutor(WRITERS) as pool:
         list(pool.map(write, range(WRITERS)))
@@ -52,18 +52,18 @@ def test_writers_that_come_at_once_lose_no_entry(tmp_path: Path) -> None:
 def test_a_folder_that_is_not_there_is_told(tmp_path: Path, golden) -> None:
     """Whoever names a file where none can be gets a sentence with the name in it, and no traceback."""
     with pytest.raises(ChaosError) as raised:
-        append(tmp_path / "nowhere" / "chaos-overrides.yaml", entry(0))
+        append_overrides(tmp_path / "nowhere" / "chaos-overrides.yaml", entry(0))
     assert str(raised.value) == golden
 
 
 def test_a_file_that_is_no_utf_8_is_left_as_it_is(tmp_path: Path, golden) -> None:
     """Nobody's reason is rewritten because a byte of it could not be read; it is told where the byte is."""
     file = tmp_path / "chaos-overrides.yaml"
-    append(file, entry(0))
+    append_overrides(file, entry(0))
     before = file.read_bytes().replace(b"slower lease", b"na\xefve lease")
     file.write_bytes(before)
     with pytest.raises(ChaosError) as raised:
-        append(file, entry(1))
+        append_overrides(file, entry(1))
     assert str(raised.value) == golden
     assert file.read_bytes() == before
 
@@ -71,11 +71,11 @@ def test_a_file_that_is_no_utf_8_is_left_as_it_is(tmp_path: Path, golden) -> Non
 def test_what_cannot_be_appended_to_stays_and_the_text_to_paste_is_told(tmp_path: Path, golden) -> None:
     """Where the list is an anchor's, nothing is written, and the entry stands in the hint, ready to be put there."""
     file = tmp_path / "chaos-overrides.yaml"
-    append(file, entry(0))
+    append_overrides(file, entry(0))
     before = file.read_bytes().replace(b"overrides:", b"overrides: &all")
     file.write_bytes(before)
     with pytest.raises(ChaosError) as refused:
-        append(file, entry(1))
+        append_overrides(file, entry(1))
     assert str(refused.value) == golden
     assert file.read_bytes() == before
     pasted = before.decode() + "".join(f"  {line}\n" for line in refused.value.hint.splitlines()[1:])

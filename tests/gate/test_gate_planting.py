@@ -89,10 +89,10 @@ def test_a_gate_that_forgives_is_found_out(monkeypatch: pytest.MonkeyPatch) -> N
 
 def test_a_gate_that_takes_any_override_is_found_out(monkeypatch: pytest.MonkeyPatch) -> None:
     """If overrides were used as they are, the planted bad ones would open."""
-    monkeypatch.setattr("meshkit_chaos.gate.policy_evaluation.refusal", never)
+    monkeypatch.setattr("meshkit_chaos.gate.policy_evaluation.check_override", never)
     opened = {one.situation for one in run_self_test(policy(), now=NOW).opened}
     assert {"failed, and an override expired", "failed, and an override approved by its author"} <= opened
-    monkeypatch.setattr("meshkit_chaos.gate.policy_evaluation.accepts", never)
+    monkeypatch.setattr("meshkit_chaos.gate.policy_evaluation.check_results_accepted", never)
     assert "failed, and an override that accepts less than was measured" in {
         one.situation for one in run_self_test(policy(), now=NOW).opened
     }
@@ -101,7 +101,7 @@ def test_a_gate_that_takes_any_override_is_found_out(monkeypatch: pytest.MonkeyP
 
 def test_a_gate_that_takes_anything_for_good_is_found_out(monkeypatch: pytest.MonkeyPatch) -> None:
     """If every code were good, everything planted would open."""
-    monkeypatch.setattr("meshkit_chaos.gate.decision.GOOD", frozenset(decision.ItemCode.__args__))
+    monkeypatch.setattr("meshkit_chaos.gate.decision.PASSING_CODES", frozenset(decision.ItemCode.__args__))
     test = run_self_test(policy(), now=NOW)
     assert {one.scenario for one in test.planted} - {""} == {one.scenario for one in test.opened} - {""}
 

@@ -12,7 +12,7 @@ from history_builder import START, crashed, everything, evidence_of, opened, var
 
 from meshkit_chaos.campaign.results import Results
 from meshkit_chaos.clock import ManualClock
-from meshkit_chaos.execution.reports import derived_documents
+from meshkit_chaos.execution.reports import render_reports
 from meshkit_chaos.history import index_tables as t
 from meshkit_chaos.history.file_store import FolderStore
 from meshkit_chaos.history.integrity_check import rebuild_index, verify_history
@@ -94,7 +94,7 @@ def test_a_changed_verdict_is_damage_only_if_the_stored_verdict_file_contradicts
     """A consistent result that evaluates differently now is reported as changed, and `rebuild` updates it."""
     with opened(tmp_path / "h") as history:
         out = written(evidence_of(), tmp_path / "out")
-        history.add(out, documents=derived_documents if with_verdict_file else made)
+        history.add(out, documents=render_reports if with_verdict_file else made)
         for table in (t.invocations, t.results, t.runs, t.objectives):
             rewrite(history, sa.update(table).values(verdict="inconclusive"))
         checked = verify_history(history)

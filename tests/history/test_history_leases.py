@@ -11,7 +11,7 @@ from hypothesis import settings
 from hypothesis.stateful import RuleBasedStateMachine, invariant, rule, run_state_machine_as_test
 
 from meshkit_chaos.errors import EnvironmentBusy
-from meshkit_chaos.execution.leases import take_lease
+from meshkit_chaos.execution.leases import acquire_lease
 from meshkit_chaos.history import index_tables as t
 from meshkit_chaos.history.database import database_ns
 from meshkit_chaos.history.environment_leases import Leases
@@ -132,7 +132,7 @@ def test_waiting_for_a_lease(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, go
 
         monkeypatch.setattr("meshkit_chaos.execution.leases.time.sleep", sleep)
         with pytest.raises(EnvironmentBusy) as raised:
-            take_lease(leases, "lab", holder="b", lasting=MINUTE, wait=Duration.parse("1s"))
+            acquire_lease(leases, "lab", holder="b", duration=MINUTE, wait=Duration.parse("1s"))
         assert str(raised.value) == golden
-        taken = take_lease(leases, "lab", holder="b", lasting=MINUTE, wait=Duration.parse("5s"))
+        taken = acquire_lease(leases, "lab", holder="b", duration=MINUTE, wait=Duration.parse("5s"))
         assert taken.token == 2

@@ -17,7 +17,7 @@ from meshkit_chaos.errors import HistoryProblem
 from meshkit_chaos.history import s3_store as buckets
 from meshkit_chaos.history.database import open_postgres
 from meshkit_chaos.history.environment_leases import Leases
-from meshkit_chaos.history.outage_retry import WAIT_VARIABLE, HistoryUnavailable, Retry
+from meshkit_chaos.history.outage_retry import WAIT_VARIABLE, HistoryAway, Retry
 from meshkit_chaos.history.s3_store import BucketStore
 from meshkit_chaos.measure.loopback_server import HttpResponse, Request
 from meshkit_chaos.slo import Duration
@@ -36,7 +36,7 @@ def test_it_gives_up_when_the_time_is_over(golden) -> None:
     retry = Retry(wait_s=60, warn=said.append, clock=clock, sleep=sleep)
 
     def away() -> None:
-        raise HistoryUnavailable("no response", hint="start it")
+        raise HistoryAway("no response", hint="start it")
 
     with pytest.raises(HistoryProblem) as caught:
         retry(retry, away)

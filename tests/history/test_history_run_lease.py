@@ -12,11 +12,11 @@ from command_lines import command, write_documents
 from history_builder import opened
 from virtual_runs import Staged, at, invoke
 
-from meshkit_chaos.campaign.invocation_log import InvocationStarted, read_log
+from meshkit_chaos.campaign.invocation_log import InvocationStarted, read_invocation_log
 from meshkit_chaos.campaign.results import read_results
 from meshkit_chaos.clock import ManualClock
 from meshkit_chaos.errors import EnvironmentBusy, HistoryProblem
-from meshkit_chaos.execution.leases import HeldLease, holding
+from meshkit_chaos.execution.leases import HeldLease, hold_lease
 from meshkit_chaos.history import index_tables as t
 from meshkit_chaos.history.environment_leases import Lease, Leases
 from meshkit_chaos.journal import events as ev
@@ -36,7 +36,7 @@ def test_a_run_holds_its_lease_and_says_so(tmp_path: Path) -> None:
     for token in (1, 2):
         out = tmp_path / f"out-{token}"
         assert command("run", "--file", documents, "--out", out, "--lease", "lab", "--history", "h").code == 0
-        started = read_log(out)[0]
+        started = read_invocation_log(out)[0]
         assert isinstance(started, InvocationStarted)
         assert (started.lease, started.fencing) == ("lab", token)
     assert command("history", "lease", "list", "--history", "h").out == ""
@@ -65,7 +65,7 @@ class Held:
             lose()
             self.held.renew()
 
-        self.execute = self.held.guarded(Staged(interfere=at(ev.FaultInjected, taken_away)).execute)
+        self.execute = self.held.guard(Staged(interfere=at(ev.FaultInjected, taken_away)).execute)
 
 
 def test_a_lost_lease_aborts_the_run(tmp_path: Path, caplog: pytest.LogCaptureFixture, golden) -> None:
@@ -116,7 +116,7 @@ def test_a_database_that_never_answers_does_not_keep_the_lease(golden) -> None:
     lost = []
     for second in (0, 30, 49, 50):
         clock.advance_to(second * 10**9)
-        held.watch()
+        held.check_expiry()
         lost.append(held.lost)
     assert [bool(reason) for reason in lost] == [False, False, False, True]
     assert lost[-1] == golden
@@ -124,13 +124,13 @@ def test_a_database_that_never_answers_does_not_keep_the_lease(golden) -> None:
 
 def test_the_lease_is_renewed_while_it_is_held(tmp_path: Path) -> None:
     """Without anybody's doing the lease lasts longer than it was taken for, and it is given back at the end."""
-    with holding(str(tmp_path / "h"), "lab", wait=Duration(0), lasting=Duration.parse("6s")) as held:
-        first = held._until
+    with hold_lease(str(tmp_path / "h"), "lab", wait=Duration(0), duration=Duration.parse("6s")) as held:
+        first = held._expires_at
         for _ in range(200):
-            if held._until > first or held.lost:
+            if held._expires_at > first or held.lost:
                 break
             time.sleep(0.05)
-        assert held._until > first
+        assert held._expires_at > first
         assert not held.lost
     with opened(tmp_path / "h") as history:
         assert Leases(history.database).list_held() == ()

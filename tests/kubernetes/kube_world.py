@@ -29,7 +29,7 @@ from meshkit_chaos.environments.kinds.kubernetes.fake.cluster import FakeCluster
 from meshkit_chaos.environments.kinds.kubernetes.lease import LEASE_DURATION_S
 from meshkit_chaos.environments.kinds.simulated.environment import SimulatedEnvironment
 from meshkit_chaos.faults import LinkPolicy, Shape
-from meshkit_chaos.input_files import load_environment_alone, load_scenarios_for
+from meshkit_chaos.input_files import load_environment_file, load_scenarios_for
 from meshkit_chaos.journal import events as ev
 from meshkit_chaos.plan import Plan, capabilities_of, make_plan
 from meshkit_chaos.scenario.environment import EnvironmentDescription
@@ -137,7 +137,7 @@ def manifests(kind: str = "StatefulSet") -> list[KubeObject]:
 
 def environment_in(folder: Path, **keys: Any) -> KubernetesEnvironment:
     """As on a machine of its own, whose state lies in the folder of its marker."""
-    description, marker = load_environment_alone(document(folder, **keys)), ulid(SystemClock())
+    description, marker = load_environment_file(document(folder, **keys)), ulid(SystemClock())
     request = EnvironmentRequest(
         description=description,
         folder=folder / marker,
@@ -191,10 +191,10 @@ async def world_in(
     """Its pods are simulated members in a quick cluster, or the ``processes`` of a document in one of the usual speed."""
     async with AsyncExitStack() as stack:
         if processes is not None:
-            cluster = await stack.enter_async_context(process_backed_cluster(load_environment_alone(processes), folder))
+            cluster = await stack.enter_async_context(process_backed_cluster(load_environment_file(processes), folder))
         else:
             backing = SimulatedEnvironment(
-                load_environment_alone(written(folder / "backing.yaml", _SIMULATED)), SystemClock(), marker="it"
+                load_environment_file(written(folder / "backing.yaml", _SIMULATED)), SystemClock(), marker="it"
             )
             stack.push_async_callback(backing.close)
             await backing.deploy()

@@ -40,7 +40,7 @@ from meshkit_chaos.faults import (
     CATALOGUE,
     Aim,
 )
-from meshkit_chaos.input_files import load_environment_alone
+from meshkit_chaos.input_files import load_environment_file
 
 
 @pytest.mark.parametrize(
@@ -61,7 +61,7 @@ from meshkit_chaos.input_files import load_environment_alone
 def test_lint_tells_what_is_wrong_with_the_document(tmp_path: Path, keys: KubeObject, said: str) -> None:
     """Each mistake with its line."""
     with pytest.raises(DocumentError, match=rf"staging.yaml:\d+.*{said}"):
-        load_environment_alone(document(tmp_path, **keys))
+        load_environment_file(document(tmp_path, **keys))
 
 
 @pytest.mark.parametrize(
@@ -85,7 +85,7 @@ def test_the_plan_refuses_without_a_cluster(
 
 
 async def lacks(world: World, *faults: str, **keys: Any) -> str:
-    plan, before = plan_of(load_environment_alone(document(world.folder, **keys)), *faults), len(world.cluster.objects.changes)
+    plan, before = plan_of(load_environment_file(document(world.folder, **keys)), *faults), len(world.cluster.objects.changes)
     reasons = await asyncio.to_thread(DRIVER.find_unsupported_faults, plan)
     assert len(world.cluster.objects.changes) == before, "something was touched"
     return "; ".join(reasons)
@@ -159,7 +159,7 @@ data: {peer: etcd.meshkit-chaos-namespace.svc, since: 2026-01-02}
 
 
 def read(folder: Path, path: str) -> list[KubeObject]:
-    description = load_environment_alone(document(folder, namespace=None, deploy={"manifests": [path]}))
+    description = load_environment_file(document(folder, namespace=None, deploy={"manifests": [path]}))
     return [one.body for one in asyncio.run(read_manifests(resolve_settings(description, "X")))]
 
 

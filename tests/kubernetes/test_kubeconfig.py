@@ -19,7 +19,7 @@ from kube_world import (
 )
 
 from meshkit_chaos.clock import ManualClock, SystemClock
-from meshkit_chaos.environments.kinds.kubernetes.client.api import ApiError, KubeApi
+from meshkit_chaos.environments.kinds.kubernetes.client.api import ApiRefusal, KubeApi
 from meshkit_chaos.environments.kinds.kubernetes.client.kubeconfig import KubeContext, load_context
 from meshkit_chaos.environments.kinds.kubernetes.client.resources import (
     PODS,
@@ -176,7 +176,7 @@ async def test_a_request_goes_through_the_proxy_as_the_impersonated_user(tmp_pat
 
     async with await asyncio.start_server(proxy, "127.0.0.1") as server, world_in(tmp_path, [], throttled=1) as world:
         cluster = {"proxy-url": f"http://127.0.0.1:{server.sockets[0].getsockname()[1]}"}
-        with pytest.raises(ApiError, match='User "jo" cannot list'):
+        with pytest.raises(ApiRefusal, match='User "jo" cannot list'):
             await api_of(world, {"token": world.cluster.token(), "as": "jo"}, cluster).items(PODS.path("mesh"))
         assert tunnels == [world.cluster.url.removeprefix("https://")]
 

@@ -11,7 +11,7 @@ from kube_world import document
 
 from meshkit_chaos.environments.kinds.kubernetes.environment_state import resolve_settings
 from meshkit_chaos.environments.kinds.kubernetes.manifests import read_manifests
-from meshkit_chaos.input_files import load_environment_alone
+from meshkit_chaos.input_files import load_environment_file
 
 SETTINGS = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "backup"}, "data": {"at": "12:30"}}
 
@@ -30,5 +30,5 @@ def test_an_ordinary_folder_gives_its_one_object(tmp_path: Path, files: dict[str
     for name, text in files.items():
         (file := tmp_path / ".k8s" / name).parent.mkdir(exist_ok=True)
         file.write_text(text)
-    mesh = resolve_settings(load_environment_alone(document(tmp_path, namespace=None, deploy={"manifests": [".k8s"]})))
+    mesh = resolve_settings(load_environment_file(document(tmp_path, namespace=None, deploy={"manifests": [".k8s"]})))
     assert [one.body for one in asyncio.run(read_manifests(mesh))] == [SETTINGS]

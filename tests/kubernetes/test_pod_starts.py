@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from meshkit_chaos.clock import ManualClock, iso
+from meshkit_chaos.clock import ManualClock, format_iso
 from meshkit_chaos.environments.kinds.kubernetes.member_pods import MemberPod
 from meshkit_chaos.environments.kinds.kubernetes.pod_start_times import PodStartTimes
 
@@ -14,7 +14,7 @@ WAITING = {"waiting": {"reason": "PodInitializing"}}
 
 
 def since(state: str, second: int) -> dict[str, dict[str, str]]:
-    return {state: {"startedAt": iso(WALL + second * S)[:19] + "Z"}}
+    return {state: {"startedAt": format_iso(WALL + second * S)[:19] + "Z"}}
 
 
 def pod(uid: str, init: object, main: object) -> MemberPod:

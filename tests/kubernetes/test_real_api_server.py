@@ -35,7 +35,7 @@ from kube_world import (
 )
 from msgspec import structs
 
-from meshkit_chaos.environments.kinds.kubernetes.client.api import DRY_RUN, ApiError
+from meshkit_chaos.environments.kinds.kubernetes.client.api import DRY_RUN, ApiRefusal
 from meshkit_chaos.environments.kinds.kubernetes.client.resources import (
     LEASES,
     NAMESPACES,
@@ -61,7 +61,7 @@ from meshkit_chaos.faults import (
     Start,
     Stop,
 )
-from meshkit_chaos.input_files import load_environment_alone
+from meshkit_chaos.input_files import load_environment_file
 from meshkit_chaos.journal import events as ev
 from meshkit_chaos.slo import Ratio
 
@@ -150,7 +150,7 @@ async def as_account(
     home = f"mesh-{secrets.token_hex(3)}"
     plane.create([NAMESPACES.new({"name": home}), *running], "--namespace", home)
     keys = {"namespace": home} | keys
-    plan = plan_of(load_environment_alone(document(folder, **keys)), *STEPS)
+    plan = plan_of(load_environment_file(document(folder, **keys)), *STEPS)
     plane.create(
         await asyncio.to_thread(DRIVER.build_permission_manifests, plan.environment, [plan.scenario], account=f"{home}:chaos")
     )
@@ -205,14 +205,14 @@ async def test_the_policies_admit_our_objects_and_no_others(plane: ControlPlane,
             {"duration": None},
         ):
             spec = {key: value for key, value in (cut | change).items() if value}
-            with pytest.raises(ApiError, match="denied request: a fault"):
+            with pytest.raises(ApiRefusal, match="denied request: a fault"):
                 await api.create(NETWORK_CHAOS.path(home), NETWORK_CHAOS.new({"name": "a"}, spec=spec), DRY_RUN)
         for change in ({"image": "other"}, {"command": ["sh", "-c", "true"]}, {"securityContext": {"privileged": True}}):
             pod = build_pause_pod({"name": "a"}, image="busybox:1.37", node="a", container_id="0" * 64, seconds=1)
             pod["spec"]["containers"][0] |= change
-            with pytest.raises(ApiError, match=r"denied request: .*the helper"):
+            with pytest.raises(ApiRefusal, match=r"denied request: .*the helper"):
                 await api.create(PODS.path(home), pod, DRY_RUN)
-        with pytest.raises(ApiError, match="cannot list"):
+        with pytest.raises(ApiRefusal, match="cannot list"):
             await api.items(PODS.path("default"))
 
 
@@ -281,9 +281,9 @@ async def test_a_kustomization_is_deployed_and_removed_by_a_confined_account(
         assert {member.binary for member in await mesh.members()} == {"quay.io/coreos/etcd:next"}
         assert not [one for one in await DRIVER.collect_logs(mesh, tmp_path / "logs") if isinstance(one, ev.ProblemNoted)]
         plane.create([NAMESPACES.new({"name": "other"})])
-        with pytest.raises(ApiError, match="only the namespaces that runs"):
+        with pytest.raises(ApiRefusal, match="only the namespaces that runs"):
             await mesh.scope.api.create(LEASES.path("other"), LEASES.new({"name": "a"}))
-        with pytest.raises(ApiError, match="only the namespaces that runs"):
+        with pytest.raises(ApiRefusal, match="only the namespaces that runs"):
             await mesh.scope.api.delete(NAMESPACES.path(name="other"))
         assert await mesh.teardown() == ()
         assert mesh.scope.namespace not in plane.kubectl("get", "namespaces")

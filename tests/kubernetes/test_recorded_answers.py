@@ -18,7 +18,7 @@ from kube_world import (
 )
 
 from meshkit_chaos.clock import SystemClock
-from meshkit_chaos.environments.kinds.kubernetes.client.api import ApiError, KubeApi
+from meshkit_chaos.environments.kinds.kubernetes.client.api import ApiRefusal, KubeApi
 from meshkit_chaos.environments.kinds.kubernetes.client.kubeconfig import ClusterEntry, KubeContext, UserEntry
 from meshkit_chaos.environments.kinds.kubernetes.client.resources import (
     LEASES,
@@ -72,7 +72,7 @@ async def test_each_answer_becomes_its_object_or_a_refusal_in_the_servers_words(
             if RECORDED[name]["status"] < 400:
                 assert await api.get("/") == body(name)
                 continue
-            with pytest.raises(ApiError) as refused:
+            with pytest.raises(ApiRefusal) as refused:
                 await api.get("/")
             assert refused.value.status == RECORDED[name]["status"]
             assert all(
@@ -165,5 +165,5 @@ async def test_the_fake_answers_recorded_requests_as_the_real_one_did(tmp_path: 
             assert all(dig(given, key) == dig(body(name), key) for key in ("kind", "reason", "object.code", "object.reason")), (
                 name
             )
-        with pytest.raises(ApiError, match=r"\(422\).*'holder' was unexpected"):
+        with pytest.raises(ApiRefusal, match=r"\(422\).*'holder' was unexpected"):
             await world.open().scope.api.create(LEASES.path("mesh"), LEASES.new({"name": "a"}, spec={"holder": "me"}))

@@ -10,7 +10,7 @@ from collections.abc import Iterator
 import pytest
 from lab_runs import PATIENCE_S, Corner
 
-from meshkit_chaos.execution.run_targets import MACHINE
+from meshkit_chaos.execution.run_targets import MACHINE_VARIABLE
 from meshkit_chaos.judge.shortage_exemption import MACHINE_RESOURCES_ID
 
 _A_PROCESSOR = 4
@@ -20,7 +20,7 @@ _A_PROCESSOR = 4
 @pytest.fixture
 def busy(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
     """Programs that only count, a little less urgent than everything else; ended by their handles."""
-    monkeypatch.delenv(MACHINE)
+    monkeypatch.delenv(MACHINE_VARIABLE)
     count = _A_PROCESSOR * len(os.sched_getaffinity(0))
     burners = [subprocess.Popen(["nice", "-n", "1", sys.executable, "-ISc", "while True: pass"]) for _ in range(count)]
     try:

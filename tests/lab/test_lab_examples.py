@@ -15,7 +15,7 @@ from lab_runs import Corner
 from test_lab_network import possible  # noqa: F401  # a fixture
 
 from meshkit_chaos.environments.kinds.process.conditions import describe_unsupported_faults
-from meshkit_chaos.input_files import load_environment_alone
+from meshkit_chaos.input_files import load_environment_file
 from meshkit_chaos.plan import capabilities_of, make_plan
 from meshkit_chaos.scenario.load import load_scenarios
 
@@ -79,7 +79,7 @@ def cases() -> Iterator[Case]:
 
 def refuse_lacking_here(case: Case) -> None:
     """Skip what this machine cannot put members under."""
-    file = load_environment_alone(EXAMPLES / case.example / case.environment)
+    file = load_environment_file(EXAMPLES / case.example / case.environment)
     scenarios = load_scenarios((EXAMPLES / case.example / case.file).read_bytes(), path=case.file, environment=file).value
     assert scenarios is not None
     scenario = next(one for one in scenarios.scenarios if one.id == case.scenario)

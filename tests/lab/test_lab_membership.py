@@ -17,7 +17,7 @@ from meshkit_chaos.clock import SystemClock, ulid
 from meshkit_chaos.environments.kinds.process.environment import ProcessEnvironment
 from meshkit_chaos.environments.protocol import Environment
 from meshkit_chaos.faults import CATALOGUE, LeverCall
-from meshkit_chaos.input_files import load_environment_alone
+from meshkit_chaos.input_files import load_environment_file
 from meshkit_chaos.journal import events as ev
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(400)]
@@ -34,7 +34,7 @@ def real(tmp_path: Path, etcd: None, monkeypatch: pytest.MonkeyPatch) -> kit.Cas
 
     @asynccontextmanager
     async def opened() -> AsyncIterator[Environment]:
-        described = load_environment_alone(EXAMPLE / ENVIRONMENT)
+        described = load_environment_file(EXAMPLE / ENVIRONMENT)
         environment = ProcessEnvironment.prepare(
             folder, described, environment_id="members", marker=ulid(SystemClock()), overrides={}
         )

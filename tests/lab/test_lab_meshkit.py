@@ -12,7 +12,7 @@ import pytest
 from lab_runs import Corner
 from test_lab_network import possible  # noqa: F401  # a fixture
 
-from meshkit_chaos.authoring.packs import pack_named
+from meshkit_chaos.authoring.packs import find_pack
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
 LOOPBACK, NETWORK = "chaos-scenarios.yaml", "chaos-scenarios-network.yaml"
@@ -24,7 +24,7 @@ SMOKE = "leader-crashed"
 SCENARIOS = [
     (file, name)
     for file in (LOOPBACK, NETWORK)
-    for name in re.findall(r"^  - id: (\S+)$", pack_named("meshkit").files()[file], re.MULTILINE)
+    for name in re.findall(r"^  - id: (\S+)$", find_pack("meshkit").read_files()[file], re.MULTILINE)
     if name != SMOKE
 ]
 FAULTS = [

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 from lab_runs import Corner
 
-from meshkit_chaos.authoring.packs import pack_named, packs
+from meshkit_chaos.authoring.packs import find_pack, list_packs
 from meshkit_chaos.judge.exit_code import UNDECIDED
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(1800)]
@@ -52,21 +52,21 @@ def verdicts(corner: Corner) -> dict[str, str]:
     return found
 
 
-@pytest.mark.parametrize("name", [pack.name for pack in packs()])
+@pytest.mark.parametrize("name", [pack.name for pack in list_packs()])
 def test_a_pack_runs_as_it_is_laid_down(empty: Corner, name: str) -> None:
     """Its scenarios come to the verdicts of its page, nothing is edited before, and no process or folder is left."""
     code, _, said = empty.command("init", str(empty.folder / "chaos"), "--mesh", name)
     assert code == 0, said
     found = verdicts(empty)
-    fails = set(_FAILS.findall(pack_named(name).files()["README.md"]))
+    fails = set(_FAILS.findall(find_pack(name).read_files()["README.md"]))
     assert found
     assert found == {scenario: "fail" if scenario in fails else "pass" for scenario in found}
 
 
 def _scenario_files() -> Iterator[object]:
     """Every scenario file of every pack. One runs in CI; the others take minutes together."""
-    for pack in packs():
-        for file in pack.files():
+    for pack in list_packs():
+        for file in pack.read_files():
             if file.startswith("chaos-scenarios") and not file.endswith(".test.yaml"):
                 in_ci = (pack.name, file) == ("etcd", "chaos-scenarios.yaml")
                 yield pytest.param(pack.name, file, marks=() if in_ci else pytest.mark.nightly)

@@ -9,7 +9,7 @@ import pytest
 from lab_runs import Corner
 
 from meshkit_chaos.campaign.results import read_results
-from meshkit_chaos.campaign.shrink_attempts import TRIES, read_search
+from meshkit_chaos.campaign.shrink_attempts import TRIES, read_shrink_log
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
 SCENARIO = """
@@ -42,7 +42,7 @@ def test_the_kill_of_the_leader_is_what_is_left(corner: Corner) -> None:
     assert re.findall(r"^  - fault: (\S+)", found["document"], re.MULTILINE) == ["kill"], found["document"]
     assert found["failures"] >= 2
     assert found["interval"][0] > found["test"]["seldom"] / 2
-    attempts = read_search(out)[1]
+    attempts = read_shrink_log(out)[1]
     assert len(attempts) == len(list((out / TRIES).iterdir())) == found["runs_made"]
     assert all(read_results(out / one.folder).verdict.environment == "clean" for one in attempts)
     assert not corner.left()

@@ -24,7 +24,7 @@ from meshkit_chaos.run.watchdog_main import HeartbeatMonitor, _watch_runner, ear
 RUNNER_THAT_FORKS = """
 import os, sys
 from pathlib import Path
-from meshkit_chaos.input_files import load_both
+from meshkit_chaos.input_files import load_scenarios_and_environment
 from meshkit_chaos.clock import SystemClock, boot_id, ulid
 from meshkit_chaos.plan import capabilities_of
 from meshkit_chaos.environments.processes import MARKER_VARIABLE
@@ -34,7 +34,7 @@ from meshkit_chaos.plan import make_plan
 from meshkit_chaos.run.watchdog import Watchdog
 
 folder, file, gate = Path(sys.argv[1]), Path(sys.argv[2]), sys.argv[3]
-scenarios, described, _ = load_both(file, None)
+scenarios, described, _ = load_scenarios_and_environment(file, None)
 plan = make_plan(scenarios.scenarios[0], described, capabilities_of(described), seed=1)
 clock = SystemClock()
 marker = ulid(clock)

@@ -15,8 +15,8 @@ from meshkit_chaos.clock import Clock, ulid
 from meshkit_chaos.environments.kinds.process.environment import ProcessEnvironment
 from meshkit_chaos.environments.kinds.process.member_specs import lab_folder
 from meshkit_chaos.environments.registry import environment_folder
-from meshkit_chaos.execution.external_metrics import annotator_for
-from meshkit_chaos.execution.run_targets import environment_class, sampler_for
+from meshkit_chaos.execution.external_metrics import build_grafana_annotator
+from meshkit_chaos.execution.run_targets import build_sampler, compute_environment_class
 from meshkit_chaos.journal.record import Record
 from meshkit_chaos.journal.record_reader import read_record
 from meshkit_chaos.plan import Plan, capabilities_of, make_plan
@@ -83,11 +83,11 @@ async def run_in(
     loaded = load_scenarios(scenario, path="s.yaml", environment=description)
     assert loaded.value is not None, loaded.problems
     plan = make_plan(loaded.value.scenarios[0], description, capabilities_of(description), seed=seed)
-    annotator = annotator_for(description, environment, clock)
+    annotator = build_grafana_annotator(description, environment, clock)
     order = RunRequest(
         run=ulid(clock), plan=plan, folder=folder, environment=environment, deployed=False, environment_id=LAB,
-        environment_folder=str(environment_folder(LAB)), environment_class=environment_class(description), subject={},
-        repeat=1, make_sampler=lambda: sampler_for(plan, environment, clock, annotator),
+        environment_folder=str(environment_folder(LAB)), environment_class=compute_environment_class(description), subject={},
+        repeat=1, make_sampler=lambda: build_sampler(plan, environment, clock, annotator),
         readers=(annotator.read,) if annotator else (),
     )  # fmt: skip
     async with beside(plan) if beside else nullcontext():

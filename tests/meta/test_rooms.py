@@ -123,7 +123,7 @@ RECEIVERS = {"src/meshkit_chaos/cli/notify_listen.py"}
 
 def test_nobody_asks_of_which_kind_a_channel_is() -> None:
     """What one kind of channel needs stands in its folder: others import what all kinds share, so a new one changes none."""
-    kinds = {path.parent.name for path in (PACKAGE / "deliver" / "channels").glob("*/settings.py")}
+    kinds = {path.parent.name for path in (PACKAGE / "notify" / "channels").glob("*/settings.py")}
     others = [one for one in shipped() if not one.module.startswith(f"{CHANNELS}.") and one.name not in RECEIVERS]
     asked = [
         f"{source.name}:{line}: {name}"

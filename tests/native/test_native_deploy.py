@@ -13,7 +13,7 @@ from msgspec import structs
 from meshkit_chaos.clock import SystemClock, ulid
 from meshkit_chaos.environments.kinds.process.environment import ProcessEnvironment
 from meshkit_chaos.errors import CannotRun, EnvironmentProblem
-from meshkit_chaos.execution.native_builds import as_built
+from meshkit_chaos.execution.native_builds import pin_built_binaries
 from meshkit_chaos.faults import Kill, Start
 from meshkit_chaos.journal.events import DeployDone, MemberUp
 from meshkit_chaos.json_codec import decode, encode, encode_pretty
@@ -198,7 +198,7 @@ def test_what_was_swapped_after_the_build_is_not_deployed(described: Environment
     """With a build's result, another file than the one that was built is refused, native as it may be."""
     built = report_of(described, tmp_path)
     shutil.copy(shutil.which("tail") or "", tmp_path / "out" / "sleeper")
-    environment = planned(as_built(described, built), tmp_path)
+    environment = planned(pin_built_binaries(described, built), tmp_path)
     with pytest.raises(EnvironmentProblem, match=r"its SHA-256 is .*, expected "):
         asyncio.run(deployed(environment))
 
@@ -207,5 +207,5 @@ def test_nothing_is_deployed_from_a_build_that_failed(described: EnvironmentDesc
     """A failed build's result stops the run before it begins, and says which binary failed and why."""
     built = report_of(described, tmp_path, ok=False, problems=("the build exited with code 1",))
     with pytest.raises(CannotRun) as raised:
-        as_built(described, built)
+        pin_built_binaries(described, built)
     assert str(raised.value) == golden

@@ -30,8 +30,8 @@ pytestmark = pytest.mark.timeout(900)
 @pytest.fixture(autouse=True)
 def patient(monkeypatch: pytest.MonkeyPatch) -> None:
     """An emulated processor that reads Python's modules over 9p takes a minute to start a process, and seconds to answer."""
-    monkeypatch.setattr("meshkit_chaos.network.isolated_network._UP_WITHIN_S", 400)
-    monkeypatch.setattr("meshkit_chaos.network.isolated_network._ANSWER_WITHIN_S", 30)
+    monkeypatch.setattr("meshkit_chaos.network.isolated_network._START_TIMEOUT_S", 400)
+    monkeypatch.setattr("meshkit_chaos.network.isolated_network._REPLY_TIMEOUT_S", 30)
 
 
 @asynccontextmanager

@@ -417,11 +417,12 @@ def test_labs_do_not_meet(with_new_lab: WithLab) -> None:
 ASKS = """
 import asyncio, sys
 from pathlib import Path
-from meshkit_chaos.network.lab import Lab
-from meshkit_chaos.scenario.environment import Network
+from meshkit_chaos.network.isolated_network import IsolatedNetwork
+from meshkit_chaos.scenario.environment import NetworkSettings
 
 async def main():
-    process, _ = await Lab(Path(sys.argv[1]), {"trial": "10.0.0.1"}).start(Network(), variables={}, tied=True)
+    network = IsolatedNetwork(Path(sys.argv[1]), {"trial": "10.0.0.1"})
+    process, _ = await network.start(NetworkSettings(), variables={}, tied=True)
     print(process.pid, flush=True)
     await asyncio.sleep(600)
 

@@ -205,7 +205,7 @@ def test_checks_reach_a_member_that_is_cut_off(in_network: InNetwork) -> None:
 IN_ANOTHER_PROCESS = """
 import asyncio, sys
 from pathlib import Path
-from meshkit_chaos.environments.opening import open_environment
+from meshkit_chaos.environments.loader import open_environment
 from meshkit_chaos.faults import Unshape
 
 async def work():

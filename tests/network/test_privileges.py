@@ -16,8 +16,8 @@ LAB = """
 import asyncio, os, sys
 from pathlib import Path
 from meshkit_chaos.faults import LinkPolicy, Shape
-from meshkit_chaos.network.lab import Lab
-from meshkit_chaos.scenario.environment import Network
+from meshkit_chaos.network.isolated_network import IsolatedNetwork
+from meshkit_chaos.scenario.environment import NetworkSettings
 from meshkit_chaos.slo import Duration
 
 CALL = "import socket; socket.create_connection(('b', 7000), 2)"
@@ -25,16 +25,16 @@ SAME = f"import os, sys; sys.exit(os.geteuid() != {os.geteuid()})"
 CUT = Shape(member="a", towards=("b",), policy=LinkPolicy(cut=True), layer="x", lasting=Duration.parse("60s"))
 
 async def inside(lab, script):
-    async with lab.way_in("a") as way:
+    async with lab.launch_prefix("a") as way:
         words = (*way.words, sys.executable, sys.executable, "-c", script)
         process = await asyncio.create_subprocess_exec(*words, pass_fds=way.descriptors)
     return await process.wait()
 
 async def work():
-    lab = Lab(Path(sys.argv[1]), {"a": "10.0.0.1", "b": "10.0.0.2"})
-    process, ready = await lab.start(Network(), variables={})
+    lab = IsolatedNetwork(Path(sys.argv[1]), {"a": "10.0.0.1", "b": "10.0.0.2"})
+    process, ready = await lab.start(NetworkSettings(), variables={})
     try:
-        listener = await lab.door("b")
+        listener = await lab.open_socket("b")
         listener.bind(("0.0.0.0", 7000))
         listener.listen()
         reached = await inside(lab, CALL)

@@ -10,7 +10,7 @@ import multiprocessing
 import sys
 from dataclasses import dataclass
 
-from meshkit_chaos.cli import collect_rarely
+from meshkit_chaos.cli import reduce_gc_frequency
 from meshkit_chaos.cli.app import run
 
 COMMIT = "4f1c9e2" + "0" * 33
@@ -47,7 +47,7 @@ def main(clusters: int) -> None:
     import psycopg  # noqa: F401, PLC0415  # once, for all jobs
     import sqlalchemy.dialects.postgresql  # noqa: F401, PLC0415  # as above
 
-    collect_rarely()
+    reduce_gc_frequency()
     assert run(["run", "--out", "rehearsal"]) == 0
     assert run(["notify", "preview", "rehearsal", "--history", "rehearsed", "--artifacts", "rehearsed"]) == 0
     with multiprocessing.get_context("fork").Pool(min(16, clusters // 3), maxtasksperchild=1) as runners:

@@ -24,7 +24,7 @@ from typing import Any
 
 from contract import Contract
 
-from meshkit_chaos.clock import iso
+from meshkit_chaos.clock import format_iso
 from meshkit_chaos.measure.loopback_server import HttpResponse, Request, serve_on_loopback
 
 BOT = "chaos-bot"
@@ -240,7 +240,7 @@ class FakeGitHub:
 
     def _comments(self, issue: Issue, request: Request) -> HttpResponse:
         since = request.query.get("since", "")
-        found = [comment for comment in issue.comments if iso(comment.at)[:19] >= since[:19]]
+        found = [comment for comment in issue.comments if format_iso(comment.at)[:19] >= since[:19]]
         return _json([self._told_comment(issue, comment) for comment in _page(found, request)])
 
     def _comment(self, issue: Issue, body: str) -> HttpResponse:
@@ -322,7 +322,7 @@ def _page(found: list[Any], request: Request) -> list[Any]:
 
 
 def _at(wall_ns: int) -> str:
-    return f"{iso(wall_ns)[:19]}Z"
+    return f"{format_iso(wall_ns)[:19]}Z"
 
 
 def _json(document: object, *, status: int = 200) -> HttpResponse:

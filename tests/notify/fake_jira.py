@@ -25,7 +25,7 @@ from typing import Any
 from contract import ADF, Contract
 from jsonschema import Draft4Validator
 
-from meshkit_chaos.clock import iso
+from meshkit_chaos.clock import format_iso
 from meshkit_chaos.measure.loopback_server import HttpResponse, Request, serve_on_loopback
 from meshkit_chaos.notify.channels.jira.atlassian_document import json_length, to_plain_text
 
@@ -308,7 +308,7 @@ def _transition(number: str, to: Status) -> dict[str, Any]:
 
 
 def _at(wall_ns: int) -> str:
-    return f"{iso(wall_ns)[:-1]}+0000"
+    return f"{format_iso(wall_ns)[:-1]}+0000"
 
 
 def _failed(status: int, *messages: str) -> HttpResponse:

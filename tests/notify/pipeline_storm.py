@@ -21,7 +21,7 @@ from pathlib import Path
 
 import sqlalchemy as sa
 
-from meshkit_chaos.cli import collect_rarely
+from meshkit_chaos.cli import reduce_gc_frequency
 from meshkit_chaos.cli.app import cli
 from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.history.database import database_ns
@@ -143,7 +143,7 @@ def metered() -> Counter[str]:
 
 
 def main(location: str, artifacts: str, routes: str, threads: str, *outs: str) -> None:
-    collect_rarely()
+    reduce_gc_frequency()
     spent = metered()
     first = notify(location, artifacts, routes, "send", outs[0])  # it imports what all need
     with ThreadPoolExecutor(int(threads)) as crowd:

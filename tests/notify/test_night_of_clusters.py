@@ -32,7 +32,7 @@ from pipeline_storm import ROUTES, TOKENS
 from served import served
 from virtual_runs import ENVIRONMENT, document, scenario_text
 
-from meshkit_chaos.campaign.invocation_log import read_log
+from meshkit_chaos.campaign.invocation_log import read_invocation_log
 from meshkit_chaos.cli.app import run
 from meshkit_chaos.history.data_model import ResultQuery
 from meshkit_chaos.history.environment_leases import Leases
@@ -175,7 +175,9 @@ def rivals_took_turns() -> None:
     """Of two jobs in one cluster, the later began after the earlier had written its last line."""
     for second in (job.out for job in JOBS if job.out.endswith("b")):
         outs = Path(second), Path(second.removesuffix("b") + "a")
-        earlier, later = sorted((read_log(out)[0].wall_ns, (out / "invocation.jsonl").stat().st_mtime_ns) for out in outs)
+        earlier, later = sorted(
+            (read_invocation_log(out)[0].wall_ns, (out / "invocation.jsonl").stat().st_mtime_ns) for out in outs
+        )
         assert earlier[0] < earlier[1] < later[0]
 
 

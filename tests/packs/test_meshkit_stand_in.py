@@ -15,7 +15,7 @@ from typing import Any
 
 import pytest
 
-from meshkit_chaos.authoring.packs import pack_named
+from meshkit_chaos.authoring.packs import find_pack
 from meshkit_chaos.environments.kinds.process.member_specs import free_ports
 
 ANSWERS = Path(__file__).parent / "meshkit_answers"
@@ -28,7 +28,7 @@ SAMPLE = re.compile(r"^(\w+)\{(.*)\} \S+ \d{13}$")
 def mesh(tmp_path_factory: pytest.TempPathFactory) -> Iterator[dict[str, str]]:
     """Three stand-ins that live sixteen times as fast, and their store: the address of each node's control API."""
     folder = tmp_path_factory.mktemp("mesh")
-    for name, text in pack_named("meshkit").files().items():
+    for name, text in find_pack("meshkit").read_files().items():
         (folder / name).write_text(text, encoding="utf-8")
     store, *ports = free_ports(1 + 3 * NODES)
     seeds = ",".join(f"127.0.0.1:{port}" for port in ports[::3])

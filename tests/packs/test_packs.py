@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 from command_lines import command
 
-from meshkit_chaos.authoring.packs import packs
+from meshkit_chaos.authoring.packs import list_packs
 
 ROW = re.compile(r"^\| `([a-z0-9-]+)` \| ", re.MULTILINE)
 ID = re.compile(r"^  - id: (\S+)$", re.MULTILINE)
@@ -17,7 +17,7 @@ LONGEST_LINE = 100
 FIRST = "meshkit-chaos run --tag smoke"
 
 
-@pytest.fixture(params=[pack.name for pack in packs()])
+@pytest.fixture(params=[pack.name for pack in list_packs()])
 def laid_down(request: pytest.FixtureRequest, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     """The folder that a user has after ``init --mesh NAME``, who stands in it."""
     monkeypatch.chdir(tmp_path)

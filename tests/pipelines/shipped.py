@@ -11,14 +11,14 @@ from typing import Any
 import yaml
 from msgspec import structs
 
-from meshkit_chaos.pipelines.generator import definitions
+from meshkit_chaos.pipelines.generator import render_pipeline_files
 from meshkit_chaos.pipelines.platforms.registry import PLATFORMS
-from meshkit_chaos.pipelines.settings import Cluster, PipelineSettings, checked
+from meshkit_chaos.pipelines.settings import Cluster, PipelineSettings, validate_settings
 
 ROOT = Path(__file__).resolve().parents[2]
 ACTION = "action.yml"
 
-USERS = checked(
+USERS = validate_settings(
     PipelineSettings(
         file="chaos-scenarios.yaml",
         environments=("etcd-lab.yaml", "staging/mesh.yaml"),
@@ -50,7 +50,9 @@ CLUSTERS = structs.replace(
 @cache
 def users_files(settings: PipelineSettings = USERS) -> Mapping[str, str]:
     """Every file of every platform, as `pipelines init` writes it, with all that can be asked for."""
-    return MappingProxyType({place: text for platform in PLATFORMS for place, text in definitions(platform, settings).items()})
+    return MappingProxyType(
+        {place: text for platform in PLATFORMS for place, text in render_pipeline_files(platform, settings).items()}
+    )
 
 
 def own_files() -> dict[str, str]:

@@ -9,7 +9,7 @@ import pytest
 
 from meshkit_chaos.cli.app import run
 from meshkit_chaos.judge.verdict import EnvironmentName, InvocationVerdict, Repetition, VerdictName
-from meshkit_chaos.pipelines.ci_annotations import announcements
+from meshkit_chaos.pipelines.ci_annotations import format_annotations
 from meshkit_chaos.pipelines.platforms.registry import PLATFORMS
 
 SIMULATED = Path(__file__).resolve().parents[2] / "src/meshkit_chaos/starter/simulated-mesh.yaml"
@@ -37,7 +37,7 @@ def invocation(
 def test_a_pass_says_nothing() -> None:
     """No annotation where there is nothing to look at."""
     for platform in PLATFORMS:
-        assert announcements(invocation(repetition("a", "pass"), verdict="pass"), to=platform) == ""
+        assert format_annotations(invocation(repetition("a", "pass"), verdict="pass"), platform=platform) == ""
 
 
 @pytest.mark.parametrize("verdict", ["fail", "inconclusive", "invalid", "not-run"])
@@ -45,13 +45,13 @@ def test_a_pass_says_nothing() -> None:
 def test_whatever_did_not_pass_is_an_error(verdict: VerdictName, platform: str) -> None:
     """Never a warning or a notice: those are easily taken for green."""
     for asked in (invocation(repetition("a", verdict), verdict=verdict), invocation(verdict=verdict)):
-        said = announcements(asked, to=platform)
+        said = format_annotations(asked, platform=platform)
         assert said.startswith("::error " if platform == "github" else "##vso[task.logissue type=error]")
 
 
 def test_a_dirty_environment_comes_first() -> None:
     """Also when every scenario passed."""
-    said = announcements(invocation(repetition("a", "pass"), verdict="pass", environment="dirty"), to="github")
+    said = format_annotations(invocation(repetition("a", "pass"), verdict="pass", environment="dirty"), platform="github")
     assert said.startswith("::error title=meshkit-chaos::The environment was left dirty")
 
 
@@ -59,7 +59,7 @@ def test_no_more_than_the_service_keeps_and_the_rest_is_counted() -> None:
     """GitHub drops what is above ten errors a step without a word."""
     many = [repetition(f"s{number}", "inconclusive") for number in range(30)] + [repetition("worst", "fail")]
     flaky = [repetition(f"f{number}", "pass", flaky=True) for number in range(30)]
-    lines = announcements(invocation(*many, *flaky), to="github").splitlines()
+    lines = format_annotations(invocation(*many, *flaky), platform="github").splitlines()
     assert sum(line.startswith("::error ") for line in lines) == 10
     assert sum(line.startswith("::warning ") for line in lines) == 10
     assert "worst" in lines[0]
@@ -72,7 +72,7 @@ def test_no_more_than_the_service_keeps_and_the_rest_is_counted() -> None:
 def test_a_hostile_text_is_no_command(hostile: str) -> None:
     """One line a message, and no mark of a command behind its beginning."""
     for platform in PLATFORMS:
-        said = announcements(invocation(repetition("a", "fail", sentence=hostile)), to=platform)
+        said = format_annotations(invocation(repetition("a", "fail", sentence=hostile)), platform=platform)
         assert said.count("\n") == 1
         assert not re.search(r"^.+##(?:vso)?\[", said)
         assert "%0A" not in said

@@ -10,7 +10,7 @@ from fake_forge import APPROVAL, STAGE, azure_approval, timeline
 
 from meshkit_chaos.cli.app import run
 from meshkit_chaos.errors import CannotRun, UsageError
-from meshkit_chaos.pipelines.approvals import approval_id, approver, azure_approver
+from meshkit_chaos.pipelines.approvals import azure_approver, find_approval_id, github_approver
 
 
 def approval(login: str, state: str = "approved", environment: str = "chaos-override") -> dict[str, object]:
@@ -24,7 +24,7 @@ def approval(login: str, state: str = "approved", environment: str = "chaos-over
 
 
 def asked(*entries: object) -> str:
-    return approver(json.dumps(entries).encode(), environment="chaos-override", authors=("kim",))
+    return github_approver(json.dumps(entries).encode(), environment="chaos-override", authors=("kim",))
 
 
 def test_another_person_is_named() -> None:
@@ -56,7 +56,7 @@ def test_without_an_approval_by_somebody_else_there_is_none(entries: tuple[objec
 def test_what_is_no_answer_is_no_approval(data: bytes) -> None:
     """An error page or half an answer is refused by name."""
     with pytest.raises(UsageError, match="not GitHub's list"):
-        approver(data, environment="chaos-override", authors=("kim",))
+        github_approver(data, environment="chaos-override", authors=("kim",))
 
 
 def test_who_ran_it_again_is_no_second_person(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
@@ -154,18 +154,18 @@ def test_what_is_no_answer_of_azure_is_no_approval(data: bytes) -> None:
 
 def test_the_approval_of_a_stage_is_found_in_the_timeline() -> None:
     """By what its record hangs on: approvals of other stages are another matter."""
-    assert approval_id(json.dumps(timeline(APPROVAL)).encode(), stage="__default") == APPROVAL
+    assert find_approval_id(json.dumps(timeline(APPROVAL)).encode(), stage="__default") == APPROVAL
     other = {"id": "s2", "type": "Stage", "name": "deploy", "identifier": "deploy"}
     later = {"id": STAGE.replace("0", "1"), "type": "Checkpoint.Approval", "parentId": "s2"}
     records = [*timeline(APPROVAL)["records"], other, later]  # type: ignore[misc]  # a list, by its shape
-    assert approval_id(json.dumps({"records": records}).encode(), stage="__default") == APPROVAL
+    assert find_approval_id(json.dumps({"records": records}).encode(), stage="__default") == APPROVAL
 
 
 @pytest.mark.parametrize("approvals", [(), (APPROVAL, STAGE.replace("0", "1"))])
 def test_none_and_several_approvals_of_a_stage_are_refused(approvals: tuple[str, ...]) -> None:
     """Nobody was asked; or Azure does not say which of them the environment's is."""
     with pytest.raises(CannotRun):
-        approval_id(json.dumps(timeline(*approvals)).encode(), stage="__default")
+        find_approval_id(json.dumps(timeline(*approvals)).encode(), stage="__default")
 
 
 @pytest.mark.parametrize(
@@ -183,7 +183,7 @@ def test_none_and_several_approvals_of_a_stage_are_refused(approvals: tuple[str,
 def test_what_is_no_timeline_is_refused(data: bytes) -> None:
     """Another stage's, an id that is none, and a circle, too."""
     with pytest.raises(UsageError, match="timeline"):
-        approval_id(data, stage="__default")
+        find_approval_id(data, stage="__default")
 
 
 def test_the_commands_for_azure_print_one_word(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:

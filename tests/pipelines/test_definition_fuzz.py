@@ -9,7 +9,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from meshkit_chaos.errors import DocumentError
-from meshkit_chaos.pipelines.false_green_checks import false_greens, runs_chaos
+from meshkit_chaos.pipelines.false_green_checks import find_pipeline_problems, uses_meshkit_chaos
 from meshkit_chaos.pipelines.parser import read_definition
 from thoroughness import examples
 
@@ -72,6 +72,6 @@ def test_any_shape_is_checked_or_refused(shape: dict[str, object]) -> None:
     text = json.dumps(shape, indent=1, ensure_ascii=False)
     with contextlib.suppress(DocumentError):
         definition = read_definition(text.encode("utf-8", "replace"), path="x.yml")
-        runs_chaos(definition)
+        uses_meshkit_chaos(definition)
         lines = text.count("\n") + 1
-        assert all(0 < problem.line <= lines and problem.column > 0 for problem in false_greens(definition))
+        assert all(0 < problem.line <= lines and problem.column > 0 for problem in find_pipeline_problems(definition))

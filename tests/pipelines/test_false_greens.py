@@ -10,7 +10,7 @@ from shipped import own_files, users_files
 from meshkit_chaos.errors import DocumentError
 from meshkit_chaos.pipelines.action_pins import PINS
 from meshkit_chaos.pipelines.check_rules import RULES
-from meshkit_chaos.pipelines.false_green_checks import false_greens, runs_chaos
+from meshkit_chaos.pipelines.false_green_checks import find_pipeline_problems, uses_meshkit_chaos
 from meshkit_chaos.pipelines.parser import read_definition
 
 NIGHTLY = ".github/workflows/chaos-nightly.yml"
@@ -27,7 +27,7 @@ AZURE_STEPS = "azure-pipelines/chaos-run-steps.yml"
 
 
 def found(text: str, path: str = "pipeline.yml") -> list[tuple[int, int, str]]:
-    problems = false_greens(read_definition(text.encode(), path=path))
+    problems = find_pipeline_problems(read_definition(text.encode(), path=path))
     return [(problem.line, problem.column, problem.rule.partition(" ")[2]) for problem in problems]
 
 
@@ -337,5 +337,7 @@ def test_a_job_with_conditional_keys_is_seen() -> None:
 
 def test_a_definition_without_us_is_told_from_one_that_has_us() -> None:
     """So that a check of nothing is not taken for a good one."""
-    assert not runs_chaos(read_definition(b"jobs:\n  a:\n    steps:\n    - run: make\n", path="x.yml"))
-    assert runs_chaos(read_definition(b"jobs:\n  a:\n    uses: ./.github/workflows/chaos-release-gate.yml\n", path="x.yml"))
+    assert not uses_meshkit_chaos(read_definition(b"jobs:\n  a:\n    steps:\n    - run: make\n", path="x.yml"))
+    assert uses_meshkit_chaos(
+        read_definition(b"jobs:\n  a:\n    uses: ./.github/workflows/chaos-release-gate.yml\n", path="x.yml")
+    )

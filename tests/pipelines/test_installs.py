@@ -9,7 +9,7 @@ import pytest
 from shipped import ROOT
 
 from meshkit_chaos.pipelines.parser import read_definition
-from meshkit_chaos.pipelines.untrusted_code import foreign_code
+from meshkit_chaos.pipelines.untrusted_code import find_untrusted_code
 
 COMMIT, DIGEST = "5" * 40, "a" * 64
 MINE, PUBLIC = "https://index.example/simple", "https://pypi.org/simple"
@@ -54,7 +54,7 @@ KNOWN = [
 def found(script: str, variables: dict[str, str]) -> list[str]:
     job = {"env": variables, "steps": [{"run": script}]}
     definition = read_definition(json.dumps({"jobs": {"a": job}}, indent=1).encode(), path="x.yml")
-    return [problem.message for problem in foreign_code(definition) if "MP113" in problem.rule]
+    return [problem.message for problem in find_untrusted_code(definition) if "MP113" in problem.rule]
 
 
 @pytest.mark.parametrize("script", DOUBTFUL)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 from shipped import USERS, users_files
 
-from meshkit_chaos.pipelines.definition import Definition, text_of
+from meshkit_chaos.pipelines.definition import PipelineDefinition, scalar_text
 from meshkit_chaos.pipelines.parser import read_definition
 
 TELLING = {"tell", "chaos_tell", "chaos-tell"}
@@ -14,7 +14,7 @@ SHOWING = {"dashboard", "pages"}
 USERS_FILES = {place: text for place, text in users_files().items() if place.endswith((".yml", ".yaml"))}
 
 
-def waits_for(definition: Definition, job: str) -> set[str]:
+def waits_for(definition: PipelineDefinition, job: str) -> set[str]:
     """The jobs that come before a job, and those before them."""
     needs = {one.id: set(one.needs) for one in definition.jobs}
     found: set[str] = set()
@@ -32,7 +32,7 @@ def test_no_job_waits_for_one_that_tells(place: str) -> None:
     definition = read_definition(USERS_FILES[place].encode(), path=place)
     for job in definition.jobs:
         if job.id in SHOWING:
-            assert text_of(job.condition).startswith("always()"), job.id
+            assert scalar_text(job.condition).startswith("always()"), job.id
             continue
         assert not waits_for(definition, job.id) & (TELLING | SHOWING), job.id
 

@@ -12,7 +12,7 @@ import pytest
 from file_mesh import FileMesh
 from shipped import parsed
 
-from meshkit_chaos.pipelines.generator import definitions
+from meshkit_chaos.pipelines.generator import render_pipeline_files
 from meshkit_chaos.pipelines.platforms.registry import PLATFORMS
 from meshkit_chaos.pipelines.settings import PipelineSettings
 
@@ -21,7 +21,9 @@ SETTINGS = PipelineSettings(file="scenarios.yaml", environments=("env.yaml",), c
 
 def script(platform: str) -> str:
     """What the last step of the job runs."""
-    text = next(text for place, text in definitions(platform, SETTINGS).items() if place.endswith("chaos-recover.yml"))
+    text = next(
+        text for place, text in render_pipeline_files(platform, SETTINGS).items() if place.endswith("chaos-recover.yml")
+    )
     jobs: Any = parsed(text)["jobs"]
     (job,) = jobs.values() if isinstance(jobs, dict) else jobs
     return str(job["steps"][-1]["run" if platform == "github" else "bash"])

@@ -13,7 +13,7 @@ from github_jobs import Forge, Steps
 from shipped import ROOT, own_files, parsed, users_files
 
 from meshkit_chaos.cli.app import run
-from meshkit_chaos.pipelines.false_green_checks import false_greens
+from meshkit_chaos.pipelines.false_green_checks import find_pipeline_problems
 from meshkit_chaos.pipelines.parser import read_definition
 
 GATE = ".github/workflows/chaos-release-gate.yml"
@@ -100,14 +100,16 @@ def test_the_check_finds_exactly_the_releases_that_would_be_skipped_and_its_hint
     line = f"    if: {condition}\n" if condition else ""
     text = CALLED + RELEASE.format(needs=needs, condition=line)
     goes = forge(opens=True).run(text)["release"].result == "success"
-    found = [one for one in false_greens(read_definition(text.encode(), path="x.yml")) if "release-skipped" in one.rule]
+    found = [
+        one for one in find_pipeline_problems(read_definition(text.encode(), path="x.yml")) if "release-skipped" in one.rule
+    ]
     assert (not found) is goes
     for problem in found:
         assert problem.hint is not None
         mended = CALLED + RELEASE.format(needs=needs, condition=f"    {problem.hint}\n")
         assert forge(opens=True).run(mended)["release"].result == "success"
         assert forge(opens=False).run(mended)["release"].result == "skipped"
-        assert false_greens(read_definition(mended.encode(), path="x.yml")) == ()
+        assert find_pipeline_problems(read_definition(mended.encode(), path="x.yml")) == ()
 
 
 def test_a_gate_is_known_by_what_it_does_whatever_its_file_is_called(
@@ -136,7 +138,7 @@ def test_what_comes_behind_the_release_is_found_too() -> None:
     text = CALLED + RELEASE.format(needs="chaos-gate", condition=condition)
     text += "  announce:\n    needs: release\n    steps: [{run: ls}]\n"
     assert forge(opens=True).run(text)["announce"].result == "skipped"
-    (problem,) = false_greens(read_definition(text.encode(), path="x.yml"))
+    (problem,) = find_pipeline_problems(read_definition(text.encode(), path="x.yml"))
     assert (problem.line, problem.hint) == (12, "if: ${{ !cancelled() && needs.release.result == 'success' }}")
 
 
@@ -146,13 +148,13 @@ def test_a_gate_in_the_same_file_is_held_to_the_rule_as_well() -> None:
         "on: push\njobs:\n  chaos:\n    steps: [{run: make}]\n  gate:\n    needs: chaos\n    if: always()\n"
         "    steps: [{run: meshkit-chaos gate check}]\n  release:\n    needs: gate\n    steps: [{run: ls}]\n"
     )
-    (problem,) = false_greens(read_definition(text.encode(), path="x.yml"))
+    (problem,) = find_pipeline_problems(read_definition(text.encode(), path="x.yml"))
     assert problem.hint == "if: ${{ !cancelled() && needs.gate.result == 'success' }}"
 
 
 def test_a_gate_that_does_not_say_that_it_opened_is_found() -> None:
     """As the first version wrote it."""
     text = re.sub(r"    outputs:\n      open:\n        description:.*\n        value:.*\n", "", users_files()[GATE])
-    (problem,) = false_greens(read_definition(text.encode(), path=GATE))
+    (problem,) = find_pipeline_problems(read_definition(text.encode(), path=GATE))
     assert "MP110" in problem.rule
     assert "jobs.release-gate.outputs.open" in str(problem.hint)

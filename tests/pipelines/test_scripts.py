@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from meshkit_chaos.pipelines.script_exit_codes import calls, swallowed
+from meshkit_chaos.pipelines.script_exit_codes import find_swallowed_failures, find_tool_calls
 
 LOST = {
     "or true": "meshkit-chaos run || true",
@@ -57,16 +57,16 @@ KEPT = {
 @pytest.mark.parametrize("script", LOST.values(), ids=LOST.keys())
 def test_a_lost_exit_code_is_found(script: str) -> None:
     """Each of these scripts can end with 0 although meshkit-chaos failed."""
-    found = list(swallowed(script, errexit=True, pipefail=True))
+    found = list(find_swallowed_failures(script, errexit=True, pipefail=True))
     assert len(found) == 1
-    assert found[0].how
-    assert found[0].instead
+    assert found[0].explanation
+    assert found[0].fix
 
 
 @pytest.mark.parametrize("script", KEPT.values(), ids=KEPT.keys())
 def test_a_kept_exit_code_is_left_alone(script: str) -> None:
     """Each of these scripts ends with a failure when meshkit-chaos does."""
-    assert list(swallowed(script, errexit=True, pipefail=True)) == []
+    assert list(find_swallowed_failures(script, errexit=True, pipefail=True)) == []
 
 
 @pytest.mark.parametrize(("table", "green"), [(LOST, True), (KEPT, False)], ids=["lost", "kept"])
@@ -92,22 +92,22 @@ def test_the_tables_are_what_bash_says(table: dict[str, str], green: bool, tmp_p
 def test_a_pipe_keeps_the_exit_code_only_with_pipefail(golden) -> None:
     """`| tee` is the commonest of them: GitHub's default shell has no pipefail, `shell: bash` has it."""
     script = "meshkit-chaos gate check | tee out.txt"
-    assert [found.instead for found in swallowed(script, errexit=True, pipefail=False)] == golden
-    assert list(swallowed(script, errexit=True, pipefail=True)) == []
-    assert list(swallowed(f"set -euo pipefail\n{script}", errexit=False, pipefail=False)) == []
+    assert [found.fix for found in find_swallowed_failures(script, errexit=True, pipefail=False)] == golden
+    assert list(find_swallowed_failures(script, errexit=True, pipefail=True)) == []
+    assert list(find_swallowed_failures(f"set -euo pipefail\n{script}", errexit=False, pipefail=False)) == []
 
 
 def test_without_errexit_only_the_last_command_counts(golden) -> None:
     """An Azure script goes on after a failure, unless it says otherwise."""
     script = "meshkit-chaos run\necho done"
-    assert [found.instead for found in swallowed(script, errexit=False, pipefail=False)] == golden
-    assert list(swallowed(f"set -e\n{script}", errexit=False, pipefail=False)) == []
-    assert list(swallowed("echo begin\nmeshkit-chaos run", errexit=False, pipefail=False)) == []
+    assert [found.fix for found in find_swallowed_failures(script, errexit=False, pipefail=False)] == golden
+    assert list(find_swallowed_failures(f"set -e\n{script}", errexit=False, pipefail=False)) == []
+    assert list(find_swallowed_failures("echo begin\nmeshkit-chaos run", errexit=False, pipefail=False)) == []
 
 
 def test_calls_are_seen_with_their_words() -> None:
     """Every call on a line, and the line of the script that it stands on."""
-    found = list(calls("echo a\nmeshkit-chaos lint x.yaml && meshkit-chaos run --out y\n"))
+    found = list(find_tool_calls("echo a\nmeshkit-chaos lint x.yaml && meshkit-chaos run --out y\n"))
     assert [(call.line.number, call.words) for call in found] == [(1, "lint x.yaml"), (1, "run --out y")]
-    assert found[0].does("lint")
-    assert not found[1].does("lint")
+    assert found[0].is_command("lint")
+    assert not found[1].is_command("lint")

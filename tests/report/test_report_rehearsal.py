@@ -7,7 +7,7 @@ import xml.etree.ElementTree as ET
 from hypothesis import given
 from hypothesis import strategies as st
 
-from meshkit_chaos.campaign.scenario_tests import Rehearsed, Untested
+from meshkit_chaos.campaign.scenario_tests import ScenarioTestResult, UntestedObjective
 from meshkit_chaos.judge.verdict import Verdict
 from meshkit_chaos.report.scenario_test_results import (
     ScenarioTestReport,
@@ -20,26 +20,28 @@ from meshkit_chaos.scenario.simulated_world import ExpectedResult, ScenarioTest,
 VERDICT = Verdict(run="r", scenario="s", title="t", verdict="pass", outcome="completed", environment="clean", findings=())
 
 
-def result(name: str = "a test", *differences: str) -> Rehearsed:
+def result(name: str = "a test", *differences: str) -> ScenarioTestResult:
     test = ScenarioTest(name=name, scenario="s", world=World(), record=None, expected=ExpectedResult(verdict="pass"), line=7)
-    return Rehearsed(test=test, scenario="s", verdict=VERDICT, differences=differences)
+    return ScenarioTestResult(test=test, scenario="s", verdict=VERDICT, differences=differences)
 
 
-def rehearsal(*results: Rehearsed, untested: tuple[Untested, ...] = (), strict: bool = False) -> ScenarioTestReport:
+def rehearsal(
+    *results: ScenarioTestResult, untested: tuple[UntestedObjective, ...] = (), strict: bool = False
+) -> ScenarioTestReport:
     return ScenarioTestReport(path="x.test.yaml", results=results, untested=untested, objectives=3, strict=strict)
 
 
 def test_the_text_says_all(golden) -> None:
     """Every test has its line, every difference its own below it, and the sum is right."""
     told = format_test_results(
-        rehearsal(result(), result("b", "one", "two"), untested=(Untested(scenario="s", objective="o"),))
+        rehearsal(result(), result("b", "one", "two"), untested=(UntestedObjective(scenario="s", objective="o"),))
     )
     assert told.splitlines() == golden
 
 
 def test_strictness_decides_whether_an_unseen_objective_counts() -> None:
     """An objective that no test makes fail is a failure only with strict."""
-    missing = (Untested(scenario="s", objective="o"),)
+    missing = (UntestedObjective(scenario="s", objective="o"),)
     assert rehearsal(result(), untested=missing).ok
     strict = rehearsal(result(), untested=missing, strict=True)
     assert not strict.ok
@@ -50,7 +52,7 @@ def test_strictness_decides_whether_an_unseen_objective_counts() -> None:
 @given(st.text(max_size=60), st.text(min_size=1, max_size=60))
 def test_no_name_breaks_a_format(name: str, difference: str) -> None:
     """Whatever a test is called, the text keeps its lines, and the XML can be read with as many cases as there are tests."""
-    one = rehearsal(result(name or "x", difference), result(), untested=(Untested(scenario=name, objective=name),))
+    one = rehearsal(result(name or "x", difference), result(), untested=(UntestedObjective(scenario=name, objective=name),))
     assert len(format_test_results(one).splitlines()) == 7
     root = ET.fromstring(results_to_junit((one, one)))
     assert len(list(root.iter("testcase"))) == 6

@@ -17,7 +17,7 @@ from virtual_runs import RUN, Ran, Staged, plan_of
 from meshkit_chaos.environments.kinds.simulated.environment import SimulatedEnvironment
 from meshkit_chaos.environments.virtual_time import VirtualClock, VirtualTimeLoop, run_in_virtual_time
 from meshkit_chaos.errors import EnvironmentProblem
-from meshkit_chaos.execution.run_targets import sampler_for
+from meshkit_chaos.execution.run_targets import build_sampler
 from meshkit_chaos.faults import Kill, LeverCall, LeverName, MemberState, Start, lever_name
 from meshkit_chaos.journal.record_reader import read_record
 from meshkit_chaos.judge.judge import judge
@@ -145,6 +145,6 @@ def order(plan: Plan, mesh: MoodyMesh, clock: VirtualClock, folder: Path) -> Run
         environment_class="simulated",
         subject={},
         repeat=1,
-        make_sampler=lambda: sampler_for(within_reach, mesh, clock),
+        make_sampler=lambda: build_sampler(within_reach, mesh, clock),
         watched=False,
     )

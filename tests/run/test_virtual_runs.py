@@ -15,7 +15,7 @@ from virtual_runs import ENVIRONMENT, RUN, Ran, Staged, described, document, pla
 from meshkit_chaos.environments.kinds.simulated.environment import SimulatedEnvironment
 from meshkit_chaos.environments.virtual_time import VirtualClock, VirtualTimeLoop, run_in_virtual_time
 from meshkit_chaos.errors import JournalUnwritable
-from meshkit_chaos.execution.run_targets import sampler_for
+from meshkit_chaos.execution.run_targets import build_sampler
 from meshkit_chaos.faults import MemberState
 from meshkit_chaos.journal import events as ev
 from meshkit_chaos.journal.store import Journal, read_journal
@@ -109,7 +109,7 @@ def test_nothing_can_be_announced_behind_the_end(tmp_path: Path) -> None:
         journal,
         clock,
         deploys=True,
-        make_sampler=lambda: sampler_for(plan, mesh, clock),
+        make_sampler=lambda: build_sampler(plan, mesh, clock),
     )
     assert run_in_virtual_time(loop, engine.run()) == "completed"
     late = ev.FaultIntended(node="late", fault="kill", members=(), calls=(), undo=(), deadline=0)
@@ -204,7 +204,7 @@ def test_a_fault_holds_its_members_from_its_intent_on(tmp_path: Path) -> None:
 
     with Journal.create(tmp_path / "run", clock) as journal:
         journal.follow(look)
-        engine = Engine(plan, mesh, journal, clock, deploys=True, make_sampler=lambda: sampler_for(plan, mesh, clock))
+        engine = Engine(plan, mesh, journal, clock, deploys=True, make_sampler=lambda: build_sampler(plan, mesh, clock))
         assert run_in_virtual_time(loop, engine.run()) == "completed"
     assert [len(members) for members in held] == [1]
 

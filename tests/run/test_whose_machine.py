@@ -8,7 +8,7 @@ from virtual_runs import described
 
 from meshkit_chaos.clock import ManualClock
 from meshkit_chaos.environments.kinds.simulated.environment import SimulatedEnvironment
-from meshkit_chaos.execution.run_targets import MACHINE, machine_of
+from meshkit_chaos.execution.run_targets import MACHINE_VARIABLE, build_machine_monitor
 
 
 @pytest.mark.parametrize(
@@ -27,11 +27,11 @@ def test_only_the_machine_of_the_members_is_asked(
     kind: str, host: str, monkeypatch: pytest.MonkeyPatch, *, asked: bool
 ) -> None:
     """What the machine of the tool suffers says nothing of a mesh elsewhere, and excuses nothing there."""
-    monkeypatch.delenv(MACHINE)
+    monkeypatch.delenv(MACHINE_VARIABLE)
     lab = described()
     members = tuple(structs.replace(member, host=host) for member in lab.members)
     mesh = SimulatedEnvironment(lab, ManualClock(), marker="x")
     there = structs.replace(lab, kind=kind, members=members)  # type: ignore[arg-type]  # one of the three
-    assert (machine_of(mesh, there) is not None) == asked
-    monkeypatch.setenv(MACHINE, "ignored")
-    assert machine_of(mesh, there) is None
+    assert (build_machine_monitor(mesh, there) is not None) == asked
+    monkeypatch.setenv(MACHINE_VARIABLE, "ignored")
+    assert build_machine_monitor(mesh, there) is None

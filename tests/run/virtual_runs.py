@@ -15,13 +15,14 @@ from pathlib import Path
 
 import httpx2
 
-from meshkit_chaos.campaign.campaign import Campaign, RunOf, run_campaign
-from meshkit_chaos.cli.verdict_output import show
+from meshkit_chaos.campaign.campaign import Campaign, run_campaign
+from meshkit_chaos.campaign.campaign import RunRequest as RunOf
+from meshkit_chaos.cli.verdict_output import print_verdict
 from meshkit_chaos.clock import Clock, ManualClock
 from meshkit_chaos.environments.kinds.simulated.environment import Misbehaviour, SimulatedEnvironment
 from meshkit_chaos.environments.virtual_time import VirtualClock, VirtualTimeLoop, run_in_virtual_time
 from meshkit_chaos.execution.reports import report_results
-from meshkit_chaos.execution.run_targets import sampler_for
+from meshkit_chaos.execution.run_targets import build_sampler
 from meshkit_chaos.faults import LeverName
 from meshkit_chaos.journal import events as ev
 from meshkit_chaos.journal.record import Record
@@ -166,7 +167,7 @@ class Staged:
             environment_class="simulated",
             subject=run.subject,
             repeat=run.repeat,
-            make_sampler=lambda: sampler_for(plan, self.mesh, clock, machine=self.machine(clock) if self.machine else None),
+            make_sampler=lambda: build_sampler(plan, self.mesh, clock, machine=self.machine(clock) if self.machine else None),
             readers=(lambda entry: self.interfere(self, entry),),
             watched=False,
             flush_every_s=FLUSH_IN_VIRTUAL_TIME_S,
@@ -252,10 +253,10 @@ class Silent:
     def __init__(self) -> None:
         self.told: list[str] = []
 
-    def began(self, scenario: Scenario, number: int) -> None:
+    def on_run_started(self, scenario: Scenario, number: int) -> None:
         self.told.append(f"began {scenario.id} {number}")
 
-    def judged(self, verdict: Verdict) -> None:
+    def on_verdict(self, verdict: Verdict) -> None:
         self.told.append(f"judged {verdict.scenario} {verdict.verdict}")
 
     def refused(self, scenario: Scenario, reason: str) -> None:
@@ -298,9 +299,9 @@ def invoke(
         file_digest=file.digest,
         execute=staged.execute,
         listener=listener,
-        stopped=stopped,
+        stop_reason=stopped,
         control=control,
-        was=file.was,
+        previous_ids=file.was,
     )
     run_campaign(campaign, ManualClock())
     return concluded(out, told=listener.told)
@@ -309,7 +310,7 @@ def invoke(
 def concluded(out: Path, *, told: list[str] | None = None) -> Invoked:
     """Derive all documents of an invocation, as every command that judges does."""
     with captured() as (printed, _):
-        code = show(report_results(out), form="json")
+        code = print_verdict(report_results(out), output_format="json")
     return Invoked(out=out, code=code, printed=printed(), told=told or [])
 
 

@@ -158,9 +158,9 @@ def test_a_document_that_is_too_large_is_not_parsed(monkeypatch: pytest.MonkeyPa
 MEASURING = """
 import json
 from hostile_texts import FEW_VALUES, REFUSED_EARLY, TOO_LARGE
-from meshkit_chaos.scenario.yaml_positions import compose
+from meshkit_chaos.config.yaml_nodes import parse_yaml
 for name, hostile in {**REFUSED_EARLY, **FEW_VALUES, "too large": TOO_LARGE}.items():
-    problems = compose(hostile.text(hostile.usual).encode(), path="x.yaml").problems
+    problems = parse_yaml(hostile.text(hostile.usual).encode(), path="x.yaml").problems
     places = [[problem.line, problem.column] for problem in problems]
     # not ru_maxrss: that outlives exec, and would be the peak of the test process that forked this one
     kilobytes = int(open("/proc/self/status").read().partition("VmHWM:")[2].split()[0])

@@ -16,7 +16,7 @@ from worlds import World
 
 from meshkit_chaos.environments.virtual_time import VirtualClock, VirtualTimeLoop
 from meshkit_chaos.errors import JournalUnwritable
-from meshkit_chaos.execution.run_targets import sampler_for
+from meshkit_chaos.execution.run_targets import build_sampler
 from meshkit_chaos.journal import events as ev
 from meshkit_chaos.journal.record import Record
 from meshkit_chaos.journal.record_reader import read_record
@@ -158,7 +158,7 @@ class _Stage:
             environment_class="simulated",
             subject={"version": "1"},
             repeat=1,
-            make_sampler=lambda: sampler_for(self.plan, self.mesh, self.clock),
+            make_sampler=lambda: build_sampler(self.plan, self.mesh, self.clock),
             watched=False,
         )
 

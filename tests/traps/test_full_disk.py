@@ -10,7 +10,7 @@ import pytest
 from not_a_pass import check_not_a_pass
 from virtual_runs import Staged, concluded, invoke
 
-from meshkit_chaos.campaign.invocation_log import LOG, InvocationEnded, InvocationLog, InvocationStarted, read_log
+from meshkit_chaos.campaign.invocation_log import LOG, InvocationEnded, InvocationLog, InvocationStarted, read_invocation_log
 from meshkit_chaos.errors import JournalUnwritable
 from meshkit_chaos.journal import events as ev
 from meshkit_chaos.journal import store
@@ -135,4 +135,4 @@ def test_trap_27_invocation_log_takes_no_half_lines(tmp_path: Path, monkeypatch:
     assert (tmp_path / LOG).read_bytes() == before
     log.append(InvocationEnded(reason="done"))
     log.close()
-    assert read_log(tmp_path) == (started, InvocationEnded(reason="done"))
+    assert read_invocation_log(tmp_path) == (started, InvocationEnded(reason="done"))

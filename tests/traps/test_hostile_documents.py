@@ -49,8 +49,8 @@ HOSTILE: dict[str, Callable[[], bytes]] = {
 LINTING = """
 import contextlib, io, json, sys
 from pathlib import Path
-from meshkit_chaos.cli import app, collect_rarely
-collect_rarely()
+from meshkit_chaos.cli import app, reduce_gc_frequency
+reduce_gc_frequency()
 for file in sorted(Path().glob("*/chaos-scenarios.yaml")):
     with contextlib.redirect_stdout(io.StringIO()) as said, contextlib.redirect_stderr(said):
         code = app.run(["lint", str(file)])

@@ -12,7 +12,7 @@ import yaml
 
 import meshkit_chaos
 from meshkit_chaos.environments.kinds.kubernetes.fake.cluster import process_backed_cluster
-from meshkit_chaos.input_files import load_environment_alone
+from meshkit_chaos.input_files import load_environment_file
 
 PACK = Path(meshkit_chaos.__file__).parent / "packs" / "etcd"
 MANIFESTS = list(yaml.safe_load_all((Path(__file__).parent / "k8s" / "etcd.yaml").read_bytes()))
@@ -22,7 +22,7 @@ async def serve(folder: Path, *, links: bool, empty: bool) -> None:
     over = asyncio.Event()
     for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
         asyncio.get_running_loop().add_signal_handler(number, over.set)
-    backing = load_environment_alone(PACK / ("etcd-network.yaml" if links else "etcd.yaml"))
+    backing = load_environment_file(PACK / ("etcd-network.yaml" if links else "etcd.yaml"))
     async with process_backed_cluster(backing, folder) as cluster:
         await cluster.apply([] if empty else MANIFESTS, "mesh")
         click.echo(f"export KUBECONFIG={cluster.write_kubeconfig()}")

@@ -12,14 +12,14 @@ from meshkit_chaos.api.results import Environment, GateDecision, Result, Scenari
 from meshkit_chaos.api.worker import Worker
 from meshkit_chaos.campaign.results import read_results
 from meshkit_chaos.errors import UsageError
-from meshkit_chaos.execution.invocation import MAX_REPEAT, MAX_SEED, RunOptions, TargetOptions, chosen_seed
+from meshkit_chaos.execution.invocation import MAX_REPEAT, MAX_SEED, RunOptions, TargetOptions, choose_seed
 from meshkit_chaos.execution.reports import ReportedResults
 from meshkit_chaos.gate.git_commits import pin_subject
 from meshkit_chaos.gate.input_files import read_policy
 from meshkit_chaos.gate.release_candidate import Subject
 from meshkit_chaos.gate.release_check import Gate, check_release, file_sha256
-from meshkit_chaos.history.project_history import HISTORY_VARIABLE, PLACE
-from meshkit_chaos.input_files import POLICY, SCENARIOS, load_alone, load_checked
+from meshkit_chaos.history.project_history import DEFAULT_HISTORY, HISTORY_VARIABLE
+from meshkit_chaos.input_files import POLICY, SCENARIOS, load_checked_scenarios, load_scenarios_alone
 from meshkit_chaos.plan import fault_steps
 from meshkit_chaos.slo import Duration
 
@@ -38,7 +38,7 @@ def load_scenarios(file: StrPath = SCENARIOS) -> tuple[ScenarioInfo, ...]:
             faults=tuple(dict.fromkeys(step.fault for step in fault_steps(scenario.steps))),
             objectives=tuple(objective.id for objective in scenario.objectives),
         )
-        for scenario in load_checked(Path(file)).scenarios
+        for scenario in load_checked_scenarios(Path(file)).scenarios
     )
 
 
@@ -78,7 +78,7 @@ def run(
     options = RunOptions(
         selection=scenarios,
         tags=(tags,) if isinstance(tags, str) else tuple(tags),
-        seed=chosen_seed(seed, None),
+        seed=choose_seed(seed, None),
         repeat=repeat,
         subject=pin_subject(_strings(subject), Path()) if subject else {},
         out=_path(out),
@@ -93,7 +93,7 @@ def evaluate(directory: StrPath, *, file: StrPath | None = None) -> Result:
     With ``file``, the thresholds come from that scenario file, and the result is marked as a what-if.
     """
     out = Path(directory)
-    results = read_results(out, what_if=None if file is None else load_alone(Path(file)))
+    results = read_results(out, what_if=None if file is None else load_scenarios_alone(Path(file)))
     report = out / "report.html"
     reports = [("report", str(report))] if report.is_file() and not results.verdict.what_if else []
     return to_result(ReportedResults(out=out, results=results, reports=reports))
@@ -143,7 +143,7 @@ def check_gate(
 
 
 def _history(location: StrPath | None) -> str:
-    return _text(location) or os.environ.get(HISTORY_VARIABLE) or PLACE
+    return _text(location) or os.environ.get(HISTORY_VARIABLE) or DEFAULT_HISTORY
 
 
 def _text(path: StrPath | None) -> str | None:

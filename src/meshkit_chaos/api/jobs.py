@@ -11,10 +11,10 @@ from meshkit_chaos.clock import SystemClock, ulid
 from meshkit_chaos.environments.registry import environment_folder
 from meshkit_chaos.environments.state import STATE
 from meshkit_chaos.environments.syscalls import die_with_parent
-from meshkit_chaos.execution.invocation import NO_TIME, RunOptions, TargetOptions, run_scenarios
+from meshkit_chaos.execution.invocation import ZERO_DURATION, RunOptions, TargetOptions, run_scenarios
 from meshkit_chaos.execution.persistent_environments import deploy_persistent, stop_persistent
-from meshkit_chaos.execution.persistent_run_target import attach, waited
-from meshkit_chaos.input_files import load_environment_alone
+from meshkit_chaos.execution.persistent_run_target import attach_environment, retry_while_busy
+from meshkit_chaos.input_files import load_environment_file
 from meshkit_chaos.run.signals import latch_signals
 from meshkit_chaos.scenario.kinds.registry import is_deployed
 from meshkit_chaos.slo import Duration
@@ -32,11 +32,13 @@ def run_job(caller: Caller, target: TargetOptions, options: RunOptions) -> None:
 
 def hold_environment(caller: Caller, file: Path, variables: dict[str, str], allow_commands: bool) -> None:
     """Start the environment, send its addresses, and tear it down once the caller no longer needs it."""
-    described = load_environment_alone(file)
+    described = load_environment_file(file)
     names = tuple(member.name for member in described.members)
     if not is_deployed(described):
         # The id must be the name: the lock and the dirty mark that protect the system are stored under it.
-        attach(described, variables, environment_id=described.name, allow=allow_commands, wait=NO_TIME)
+        attach_environment(
+            described, variables, environment_id=described.name, allow_commands=allow_commands, wait=ZERO_DURATION
+        )
         caller.send(Environment(id=described.name, members=names, addresses={}))
         return
     environment_id = f"{described.name[:40]}-{ulid(SystemClock())[-8:].lower()}"
@@ -49,4 +51,4 @@ def hold_environment(caller: Caller, file: Path, variables: dict[str, str], allo
     finally:
         with latch_signals(quiet=True):  # a signal must not cut the teardown short
             if (environment_folder(environment_id) / STATE).exists():
-                waited(lambda: stop_persistent(environment_id), _TEARDOWN_WAIT)
+                retry_while_busy(lambda: stop_persistent(environment_id), _TEARDOWN_WAIT)

@@ -14,7 +14,7 @@ from typing import Final
 
 from meshkit_chaos.errors import UsageError
 
-_PAGE: Final = "README.md"
+_README: Final = "README.md"
 
 
 @dataclass(frozen=True, slots=True)
@@ -30,40 +30,40 @@ class Pack:
     @property
     def about(self) -> str:
         """The pack's one-line description, which is the heading of its README."""
-        heading = (self.folder / _PAGE).read_text(encoding="utf-8").partition("\n")[0]
+        heading = (self.folder / _README).read_text(encoding="utf-8").partition("\n")[0]
         return heading.removeprefix("# ")
 
-    def files(self) -> dict[str, str]:
+    def read_files(self) -> dict[str, str]:
         """Return the text of each file of the pack, by relative path."""
-        return dict(sorted(_texts(self.folder, "")))
+        return dict(sorted(_read_tree(self.folder, "")))
 
 
-def _texts(folder: Traversable, above: str) -> Iterator[tuple[str, str]]:
+def _read_tree(folder: Traversable, prefix: str) -> Iterator[tuple[str, str]]:
     """Yield the relative path and text of every file below ``folder``, with ``prefix`` before each path."""
-    for one in folder.iterdir():
-        if one.is_dir():
-            if one.name != "__pycache__":  # an installer may have compiled a pack's Python files
-                yield from _texts(one, f"{above}{one.name}/")
+    for entry in folder.iterdir():
+        if entry.is_dir():
+            if entry.name != "__pycache__":  # an installer may have compiled a pack's Python files
+                yield from _read_tree(entry, f"{prefix}{entry.name}/")
         else:
-            yield f"{above}{one.name}", one.read_text(encoding="utf-8")
+            yield f"{prefix}{entry.name}", entry.read_text(encoding="utf-8")
 
 
-def packs() -> tuple[Pack, ...]:
+def list_packs() -> tuple[Pack, ...]:
     """Return all bundled packs, sorted by name."""
     folders = (importlib.resources.files("meshkit_chaos") / "packs").iterdir()
-    return tuple(sorted((Pack(one) for one in folders if (one / _PAGE).is_file()), key=lambda pack: pack.name))
+    return tuple(sorted((Pack(one) for one in folders if (one / _README).is_file()), key=lambda pack: pack.name))
 
 
-def pack_named(name: str) -> Pack:
+def find_pack(name: str) -> Pack:
     """Return the pack with this name. Raises UsageError, listing the available packs, if there is none."""
-    known = {pack.name: pack for pack in packs()}
+    known = {pack.name: pack for pack in list_packs()}
     if name in known:
         return known[name]
     near = difflib.get_close_matches(name.lower(), known, n=1)
-    there = "\n".join(f"  {pack.name}: {pack.about}" for pack in known.values())
+    available = "\n".join(f"  {pack.name}: {pack.about}" for pack in known.values())
     hint = (
         f"did you mean {near[0]}?"
         if near
         else "describe your system yourself; `meshkit-chaos init` writes an example environment"
     )
-    raise UsageError(f"there is no pack named {name!r}; available packs:\n{there}", hint=hint)
+    raise UsageError(f"there is no pack named {name!r}; available packs:\n{available}", hint=hint)

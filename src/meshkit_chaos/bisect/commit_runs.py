@@ -20,15 +20,15 @@ from meshkit_chaos.bisect.git_repository import SourceRepository
 from meshkit_chaos.bisect.trials import CommitTrial, InjectionPoint, TrialPurpose, explain_undecided, extract_objective_results
 from meshkit_chaos.bisect.worktrees import open_worktrees
 from meshkit_chaos.campaign.campaign import Campaign, run_campaign
-from meshkit_chaos.campaign.invocation_log import InvocationEnded, read_log
+from meshkit_chaos.campaign.invocation_log import InvocationEnded, read_invocation_log
 from meshkit_chaos.clock import SystemClock, ulid
 from meshkit_chaos.environments.command_allowlist import CommandUse, reject_commands
 from meshkit_chaos.environments.template_values import with_variables
 from meshkit_chaos.errors import CannotRun, EnvironmentBusy, EnvironmentDirty, UsageError
-from meshkit_chaos.execution.recovery import runs_to_recover
-from meshkit_chaos.execution.run_targets import DeployedPlace, Talk, environment_class
+from meshkit_chaos.execution.recovery import find_runs_to_recover
+from meshkit_chaos.execution.run_targets import DeployedRunTarget, RunObservers, compute_environment_class
 from meshkit_chaos.exit_status import note_results_directory
-from meshkit_chaos.input_files import SCENARIOS, load_both, named_environment, read_document
+from meshkit_chaos.input_files import SCENARIOS, load_scenarios_and_environment, named_environment_file, read_document
 from meshkit_chaos.judge.verdict import Verdict
 from meshkit_chaos.logs import add_redactor, logger
 from meshkit_chaos.report.text_escaping import one_line
@@ -41,8 +41,8 @@ from meshkit_chaos.slo import Duration
 from meshkit_chaos.text_formatting import format_measured_time
 
 RECORDS: Final = "records"
-_LOOKS: Final = 300
-_BETWEEN_LOOKS_S: Final = 0.1
+_RECOVERY_ATTEMPTS: Final = 300
+_RECOVERY_INTERVAL_S: Final = 0.1
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -52,9 +52,9 @@ class CommitOptions:
     file: Path
     environment: Path | None
     source: Path | None
-    given: dict[str, str]
+    variables: dict[str, str]
     out: Path
-    allow: bool
+    allow_commands: bool
 
     def repository(self) -> SourceRepository:
         """Return the git repository that contains ``--source``, or else the scenario file."""
@@ -64,8 +64,8 @@ class CommitOptions:
         """Return these options as command-line arguments, for a command that is shown to the user."""
         paths = {"--file": self.file, "--env": self.environment, "--source": self.source}
         named = [word for option, path in paths.items() if path not in (None, Path(SCENARIOS)) for word in (option, str(path))]
-        variables = [f"--var={key}={value}" for key, value in self.given.items()]
-        return [*named, *variables, *(["--allow-commands"] if self.allow else [])]
+        variables = [f"--var={key}={value}" for key, value in self.variables.items()]
+        return [*named, *variables, *(["--allow-commands"] if self.allow_commands else [])]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -81,19 +81,19 @@ class CommitRunner:
     documents: tuple[Path, ...]
     builds: BuildCache
 
-    def permit(self, scenarios: Sequence[Scenario]) -> None:
+    def check_permitted(self, scenarios: Sequence[Scenario]) -> None:
         """Raise CannotRun if a secret is missing or a command is not allowed. Call this before building anything."""
-        if not self.options.allow:
+        if not self.options.allow_commands:
             binaries = self.environment.binaries.values()
             reject_commands(
                 [
-                    CommandUse(f"environment {self.environment.name}, build of {one.name}", one.build)
-                    for one in binaries
-                    if one.build
+                    CommandUse(f"environment {self.environment.name}, build of {binary.name}", binary.build)
+                    for binary in binaries
+                    if binary.build
                 ]
             )
-        with closing(DeployedPlace(self.environment, self.options.given, Talk())) as place:
-            place.permit(scenarios, allow=self.options.allow)
+        with closing(DeployedRunTarget(self.environment, self.options.variables, RunObservers())) as place:
+            place.authorize_commands(scenarios, allow=self.options.allow_commands)
             add_redactor(place.redactor.text)
 
     def run(self, scenario: Scenario, commit: Commit, *, aim: InjectionPoint, purpose: TrialPurpose) -> CommitTrial:
@@ -102,16 +102,19 @@ class CommitRunner:
         Raises CannotRun, EnvironmentDirty, and KeyboardInterrupt after a rollback.
         """
         clock, environment = SystemClock(), self.builds.deployed(self.environment, commit)
-        name, began = ulid(clock), clock.monotonic_ns()
+        name, start_ns = ulid(clock), clock.monotonic_ns()
         out = self.options.out / RECORDS / name
         note_results_directory(out)
-        with closing(DeployedPlace(environment, self.options.given, Talk())) as place, latch_signals() as signals:
-            place.permit([scenario], allow=self.options.allow)
+        with (
+            closing(DeployedRunTarget(environment, self.options.variables, RunObservers())) as place,
+            latch_signals() as signals,
+        ):
+            place.authorize_commands([scenario], allow=self.options.allow_commands)
             campaign = Campaign(
                 out=out,
                 scenarios=(structs.replace(scenario, repeats=Repeats()),),
                 environment=place.description,
-                environment_class=environment_class(place.description),
+                environment_class=compute_environment_class(place.description),
                 capabilities=place.capabilities,
                 seed=aim.seed,
                 moment=Duration(aim.moment),
@@ -120,11 +123,11 @@ class CommitRunner:
                 file=str(self.options.file),
                 file_digest=self.scenarios.digest,
                 execute=place.execute,
-                listener=_Silent(),
+                listener=_SilentListener(),
                 once=True,
             )
             verdict = run_campaign(campaign, clock).runs[0]
-        _stop_if_cut_short(out, verdict, signalled=bool(signals.heard))
+        _raise_if_stopped_early(out, verdict, signalled=bool(signals.heard))
         return CommitTrial(
             id=name,
             commit=commit.id,
@@ -132,16 +135,16 @@ class CommitRunner:
             purpose=purpose,
             results=extract_objective_results(verdict),
             machine=this_machine(),
-            seconds=(clock.monotonic_ns() - began) / 1e9,
+            seconds=(clock.monotonic_ns() - start_ns) / 1e9,
             problem=one_line(place.redactor.text(explain_undecided(verdict))),
         )
 
 
-class _Silent:
+class _SilentListener:
     """A campaign listener that prints nothing, because the command logs one line for each of its many runs."""
 
-    def began(self, scenario: Scenario, number: int) -> None: ...
-    def judged(self, verdict: Verdict) -> None: ...
+    def on_run_started(self, scenario: Scenario, number: int) -> None: ...
+    def on_verdict(self, verdict: Verdict) -> None: ...
     def refused(self, scenario: Scenario, reason: str) -> None: ...
 
 
@@ -150,7 +153,7 @@ def this_machine() -> str:
     return os.uname().nodename
 
 
-def trial_in_words(trial: CommitTrial, objective: str = "") -> str:
+def describe_trial(trial: CommitTrial, objective: str = "") -> str:
     """Describe a trial's verdict and measured time for one objective, by default the first that failed."""
     results = [result for name, result in trial.results.items() if objective in ("", name)]
     if not results:
@@ -159,11 +162,11 @@ def trial_in_words(trial: CommitTrial, objective: str = "") -> str:
     return result.verdict + ("" if result.lo is None else f", {format_measured_time(result.lo, result.hi)}")
 
 
-def _stop_if_cut_short(out: Path, verdict: Verdict, *, signalled: bool) -> None:
+def _raise_if_stopped_early(out: Path, verdict: Verdict, *, signalled: bool) -> None:
     """Raise CannotRun, EnvironmentDirty or KeyboardInterrupt if the run in ``out`` was rejected or cut short."""
     if verdict.outcome == "not-run":  # rejected up front; a failed start-up may be due to one commit
         raise CannotRun(f"{verdict.scenario}: {verdict.findings[0].sentence}", hint="`meshkit-chaos plan` lists all reasons")
-    last = read_log(out)[-1]
+    last = read_invocation_log(out)[-1]
     reason = last.reason if isinstance(last, InvocationEnded) else ""
     if reason and verdict.environment == "dirty":
         raise EnvironmentDirty(f"the run in {out} left its environment dirty", hint=f"meshkit-chaos recover {out}")
@@ -176,18 +179,18 @@ def _stop_if_cut_short(out: Path, verdict: Verdict, *, signalled: bool) -> None:
 
 
 @contextmanager
-def commit_runner(options: CommitOptions, repository: SourceRepository, *, documents_of: Commit) -> Iterator[CommitRunner]:
+def open_commit_runner(options: CommitOptions, repository: SourceRepository, *, documents_of: Commit) -> Iterator[CommitRunner]:
     """Provide a runner for commits, with the scenario and environment files as of the commit ``documents_of``.
 
     Tracked files, and the programs next to them, are read from a worktree of that commit. Untracked files are read from the
     checkout.
     """
-    with ExitStack() as held:
+    with ExitStack() as stack:
         for number in (signal.SIGTERM, signal.SIGHUP):
-            held.callback(signal.signal, number, signal.signal(number, signal.default_int_handler))
-        worktrees = held.enter_context(open_worktrees(options.out, repository))
+            stack.callback(signal.signal, number, signal.signal(number, signal.default_int_handler))
+        worktrees = stack.enter_context(open_worktrees(options.out, repository))
         _recover_last_run(options.out)
-        root = held.enter_context(worktrees.checked_out(documents_of, purpose="documents"))
+        root = stack.enter_context(worktrees.checked_out(documents_of, purpose="documents"))
 
         def then(path: Path) -> Path:
             return root / inside if (inside := repository.tracked_path(path, documents_of)) else path
@@ -196,8 +199,8 @@ def commit_runner(options: CommitOptions, repository: SourceRepository, *, docum
             return repository.root / path.relative_to(root) if path.is_relative_to(root) else path
 
         file = then(options.file)
-        named = options.environment or named_environment(file, read_document(file))
-        scenarios, environment, _ = load_both(file, named and then(now(named)))
+        named = options.environment or named_environment_file(file, read_document(file))
+        scenarios, environment, _ = load_scenarios_and_environment(file, named and then(now(named)))
         if is_virtual(environment) or not is_deployed(environment):
             hint = "use --env to choose an environment that starts its members from `binaries:`"
             raise UsageError(
@@ -207,7 +210,7 @@ def commit_runner(options: CommitOptions, repository: SourceRepository, *, docum
             if now(used).is_file() and read_document(now(used)) != read_document(used):
                 logger.warning(f"using {used.name} from commit {documents_of.short}; the version in your checkout is different")
         folder = now(Path(environment.path)).parent
-        environment = _with_secrets_from(folder, with_variables(environment, options.given))
+        environment = _with_secrets_from(folder, with_variables(environment, options.variables))
         recipe = derive_recipe(environment, repository, folder=folder, at=documents_of)
         yield CommitRunner(
             options=options,
@@ -233,8 +236,8 @@ def _recover_last_run(out: Path) -> None:
     Raises EnvironmentDirty if the run cannot be rolled back.
     """
     last = max((out / RECORDS).glob("*"), default=None)
-    for _ in range(_LOOKS):
-        if last is None or not (runs := runs_to_recover(last)):
+    for _ in range(_RECOVERY_ATTEMPTS):
+        if last is None or not (runs := find_runs_to_recover(last)):
             return
         with suppress(BlockingIOError, EnvironmentBusy):
             undone = asyncio.run(
@@ -243,5 +246,5 @@ def _recover_last_run(out: Path) -> None:
             if not undone.left:
                 return
             break
-        time.sleep(_BETWEEN_LOOKS_S)
+        time.sleep(_RECOVERY_INTERVAL_S)
     raise EnvironmentDirty(f"the run in {last} was killed and has not been rolled back", hint=f"meshkit-chaos recover {last}")

@@ -11,13 +11,13 @@ from pathlib import Path
 from meshkit_chaos.bisect.affected_scenarios import parse_module_table, select_affected_scenarios
 from meshkit_chaos.bisect.build_comparison import TrialPair, default_pair_count, find_differences
 from meshkit_chaos.bisect.commit_range import Commit
-from meshkit_chaos.bisect.commit_runs import CommitOptions, CommitRunner, commit_runner, trial_in_words
+from meshkit_chaos.bisect.commit_runs import CommitOptions, CommitRunner, describe_trial, open_commit_runner
 from meshkit_chaos.bisect.comparison_report import format_comparison_markdown, summarize_differences
 from meshkit_chaos.bisect.git_repository import SourceRepository
 from meshkit_chaos.bisect.result_files import CompareResult
 from meshkit_chaos.bisect.trials import InjectionPoint
 from meshkit_chaos.campaign.campaign import write_derived
-from meshkit_chaos.campaign.scenario_selection import select
+from meshkit_chaos.campaign.scenario_selection import select_scenarios
 from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.errors import ChaosError, EnvironmentBusy, UsageError
 from meshkit_chaos.input_files import MODULES, read_document
@@ -37,12 +37,12 @@ class CompareOptions:
     base: Commit
     head: Commit
     runs: int | None
-    lasting: Duration | None
+    time_budget: Duration | None
     seed: int
     moment: Duration | None
     spread: Duration
 
-    def aim(self, scenario: Scenario, number: int) -> InjectionPoint:
+    def choose_injection(self, scenario: Scenario, number: int) -> InjectionPoint:
         """Return the seed and the injection offset that both builds use in the pair of runs with this number."""
         if self.moment is not None:
             return InjectionPoint(seed=self.seed, moment=self.moment.ns)
@@ -52,7 +52,7 @@ class CompareOptions:
 
 def run_comparison(
     options: CommitOptions,
-    turns: CompareOptions,
+    comparison: CompareOptions,
     *,
     files_from: str,
     selection: Sequence[str],
@@ -65,101 +65,119 @@ def run_comparison(
     """
     repository, out = options.repository(), options.out
     try:
-        with commit_runner(options, repository, documents_of=repository.commit(files_from)) as runner:
-            _write(out, _unfinished(turns, "the comparison did not finish"))
-            chosen = select(runner.scenarios.scenarios, patterns=selection, tags=tags)
+        with open_commit_runner(options, repository, documents_of=repository.commit(files_from)) as runner:
+            _write_result(out, _unfinished_result(comparison, "the comparison did not finish"))
+            chosen = select_scenarios(runner.scenarios.scenarios, patterns=selection, tags=tags)
             if not chosen:
-                raise UsageError(f"the selection matches none of {format_list(one.id for one in runner.scenarios.scenarios)}")
+                raise UsageError(
+                    f"the selection matches none of {format_list(scenario.id for scenario in runner.scenarios.scenarios)}"
+                )
             if changed:
-                chosen = _concerned(runner, chosen, repository.changed_paths(turns.base, turns.head))
-            result = _compared(runner, chosen, turns, notes=tuple(_notes(repository, turns, runner.documents)))
-            _write(out, result)
+                chosen = _affected_scenarios(runner, chosen, repository.changed_paths(comparison.base, comparison.head))
+            result = _compare_builds(
+                runner, chosen, comparison, notes=tuple(_comparison_notes(repository, comparison, runner.documents))
+            )
+            _write_result(out, result)
     except ChaosError as error:
         if out.is_dir() and not isinstance(error, EnvironmentBusy):  # replace the previous push's pull request comment
-            _write(out, _unfinished(turns, error.message))
+            _write_result(out, _unfinished_result(comparison, error.message))
         raise
     return result
 
 
-def _notes(repository: SourceRepository, turns: CompareOptions, documents: Sequence[Path]) -> Iterator[str]:
+def _comparison_notes(repository: SourceRepository, comparison: CompareOptions, documents: Sequence[Path]) -> Iterator[str]:
     """Yield notes on ways in which the two builds may differ from the change that the user means to compare."""
-    if repository.commits_touching(turns.base, turns.head, documents):
+    if repository.commits_touching(comparison.base, comparison.head, documents):
         yield (
             "The scenario file or its environment also changed. Apart from the build commands, those changes are not compared."
         )
     with suppress(UsageError):  # a shallow clone has no merge base; a new branch has no commit
-        if (fork := repository.fork(turns.base, turns.head)) not in (turns.base.id, turns.head.id):
+        if (fork := repository.fork(comparison.base, comparison.head)) not in (comparison.base.id, comparison.head.id):
             yield (
                 "The comparison includes commits that the base gained since the branches diverged. To test only your "
                 f"change, compare with {fork[:10]}."
             )
-        if turns.head == repository.commit("HEAD") and (files := repository.uncommitted_paths()):
+        if comparison.head == repository.commit("HEAD") and (files := repository.uncommitted_paths()):
             yield f"These uncommitted changes are not compared: {format_list(map(one_line, files))}."
 
 
-def _concerned(runner: CommitRunner, chosen: Sequence[Scenario], paths: Sequence[str]) -> tuple[Scenario, ...]:
+def _affected_scenarios(
+    runner: CommitRunner, scenarios: Sequence[Scenario], changed_paths: Sequence[str]
+) -> tuple[Scenario, ...]:
     """Return the scenarios whose modules contain a changed path, or all of them if there is no modules file."""
     file = runner.options.file.with_name(MODULES)
     if not file.exists():
         logger.warning(f"running every scenario, because there is no {file} to map paths to modules")
-        return tuple(chosen)
+        return tuple(scenarios)
     modules = {module for scenario in runner.scenarios.scenarios for module in scenario.modules}
-    return select_affected_scenarios(chosen, parse_module_table(read_document(file), path=str(file), modules=modules), paths)
+    return select_affected_scenarios(
+        scenarios, parse_module_table(read_document(file), path=str(file), modules=modules), changed_paths
+    )
 
 
-def _compared(
-    runner: CommitRunner, chosen: Sequence[Scenario], turns: CompareOptions, *, notes: tuple[str, ...]
+def _compare_builds(
+    runner: CommitRunner, scenarios: Sequence[Scenario], comparison: CompareOptions, *, notes: tuple[str, ...]
 ) -> CompareResult:
     """Build both commits, run the scenarios on each, and return the comparison.
 
     Passes without any run if there are no scenarios or the binaries are identical.
     """
 
-    def needless(why: str) -> CompareResult:
-        return CompareResult(base=turns.base, head=turns.head, verdict="pass", sentence=f"Nothing to run: {why}", notes=notes)
+    def nothing_to_run(reason: str) -> CompareResult:
+        return CompareResult(
+            base=comparison.base, head=comparison.head, verdict="pass", sentence=f"Nothing to run: {reason}", notes=notes
+        )
 
-    if not chosen:
-        return needless("the change does not touch the modules of any scenario")
-    runner.permit(chosen)
-    if runner.builds.require_build(turns.head).identity == runner.builds.require_build(turns.base).identity:
-        return needless("both commits produce identical binaries")
-    trials, stopped = _in_turns(runner, chosen, turns)
+    if not scenarios:
+        return nothing_to_run("the change does not touch the modules of any scenario")
+    runner.check_permitted(scenarios)
+    if runner.builds.require_build(comparison.head).identity == runner.builds.require_build(comparison.base).identity:
+        return nothing_to_run("both commits produce identical binaries")
+    trials, stopped = _run_pairs(runner, scenarios, comparison)
     found = find_differences(trials)
     verdict, sentence = summarize_differences(found)
     notes += (stopped,) if stopped else ()
-    return CompareResult(base=turns.base, head=turns.head, verdict=verdict, sentence=sentence, differences=found, notes=notes)
+    return CompareResult(
+        base=comparison.base, head=comparison.head, verdict=verdict, sentence=sentence, differences=found, notes=notes
+    )
 
 
-def _in_turns(
-    runner: CommitRunner, chosen: Sequence[Scenario], turns: CompareOptions
+def _run_pairs(
+    runner: CommitRunner, scenarios: Sequence[Scenario], comparison: CompareOptions
 ) -> tuple[dict[str, list[TrialPair]], str]:
     """Run each scenario in pairs on both builds. Return the pairs by scenario, and any reason for stopping early.
 
     The order within a pair is random, so that drift over time favours neither build.
     """
-    wanted = turns.runs or default_pair_count(sum(not one.informational for scenario in chosen for one in scenario.objectives))
-    logger.info(f"{format_list(one.id for one in chosen)}: {format_count(wanted, 'run')} of each build, seed {turns.seed}")
-    trials: dict[str, list[TrialPair]] = {scenario.id: [] for scenario in chosen}
-    clock, coin = SystemClock(), random.Random(turns.seed)  # noqa: S311  # not used for security
-    began = clock.monotonic_ns()
+    wanted = comparison.runs or default_pair_count(
+        sum(not item.informational for scenario in scenarios for item in scenario.objectives)
+    )
+    logger.info(
+        f"{format_list(item.id for item in scenarios)}: {format_count(wanted, 'run')} of each build, seed {comparison.seed}"
+    )
+    trials: dict[str, list[TrialPair]] = {scenario.id: [] for scenario in scenarios}
+    clock, rng = SystemClock(), random.Random(comparison.seed)  # noqa: S311  # not used for security
+    start_ns = clock.monotonic_ns()
     for number in range(wanted):
-        for scenario in chosen:
-            if turns.lasting is not None and clock.monotonic_ns() - began >= turns.lasting.ns:
-                return trials, f"The budget of {turns.lasting} was used up after {number} of {wanted} pairs of runs."
-            aim, order = turns.aim(scenario, number), coin.sample([turns.base, turns.head], 2)
-            made = {commit: runner.run(scenario, commit, aim=aim, purpose="compare") for commit in order}
-            base, head = made[turns.base], made[turns.head]
+        for scenario in scenarios:
+            if comparison.time_budget is not None and clock.monotonic_ns() - start_ns >= comparison.time_budget.ns:
+                return trials, f"The budget of {comparison.time_budget} was used up after {number} of {wanted} pairs of runs."
+            aim, order = comparison.choose_injection(scenario, number), rng.sample([comparison.base, comparison.head], 2)
+            by_commit = {commit: runner.run(scenario, commit, aim=aim, purpose="compare") for commit in order}
+            base, head = by_commit[comparison.base], by_commit[comparison.head]
             trials[scenario.id].append((base, head))
-            logger.info(f"{scenario.id} {number + 1} of {wanted}: base {trial_in_words(base)}; head {trial_in_words(head)}")
+            logger.info(f"{scenario.id} {number + 1} of {wanted}: base {describe_trial(base)}; head {describe_trial(head)}")
     return trials, ""
 
 
-def _unfinished(turns: CompareOptions, why: str) -> CompareResult:
+def _unfinished_result(comparison: CompareOptions, reason: str) -> CompareResult:
     """Return an inconclusive result for a comparison that did not finish."""
-    return CompareResult(base=turns.base, head=turns.head, verdict="inconclusive", sentence="Not compared", notes=(why,))
+    return CompareResult(
+        base=comparison.base, head=comparison.head, verdict="inconclusive", sentence="Not compared", notes=(reason,)
+    )
 
 
-def _write(out: Path, result: CompareResult) -> None:
+def _write_result(out: Path, result: CompareResult) -> None:
     """Write ``compare.json`` and ``compare.md`` to the directory ``out``."""
     write_derived(out / "compare.json", encode_pretty(result))
     write_derived(out / "compare.md", format_comparison_markdown(result).encode())

@@ -17,7 +17,7 @@ from typing import Final
 
 from meshkit_chaos.bisect.commit_range import Commit, CommitRange
 from meshkit_chaos.errors import CannotRun, UsageError
-from meshkit_chaos.git import GitUnavailable, call_git, what_to_do, without_password
+from meshkit_chaos.git import GitUnavailable, call_git, safe_directory_hint, without_password
 from meshkit_chaos.report.text_escaping import one_line, truncate
 
 MAX_COMMITS: Final = 5000
@@ -40,7 +40,7 @@ class SourceRepository:
         """Return the git repository that contains a directory. Raise UsageError if there is none."""
         process = _run_git(folder, ("rev-parse", "--show-toplevel"))
         if process.returncode:
-            hint = what_to_do(_error_message(process)) or "pass the checkout of the system under test with --source"
+            hint = safe_directory_hint(_error_message(process)) or "pass the checkout of the system under test with --source"
             raise UsageError(f"{folder.absolute()} is not in a git checkout: {_error_message(process)}", hint=hint)
         return cls(Path(os.fsdecode(process.stdout).removesuffix("\n")).resolve())
 

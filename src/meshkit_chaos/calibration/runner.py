@@ -15,7 +15,7 @@ from msgspec.structs import replace
 from meshkit_chaos.calibration.indicator_reactions import evaluate_reaction
 from meshkit_chaos.calibration.outage_scenarios import OUTAGES, Outage, build_outage_scenario, default_hold
 from meshkit_chaos.calibration.results import BLIND, CalibrationResult, OutageResult
-from meshkit_chaos.campaign.campaign import RUNS, Execute, RunOf
+from meshkit_chaos.campaign.campaign import RUNS, RunExecutor, RunRequest
 from meshkit_chaos.clock import Clock, ulid
 from meshkit_chaos.errors import CannotRun
 from meshkit_chaos.journal import events as ev
@@ -56,7 +56,7 @@ class Calibration:
 
 
 def calibrate(
-    calibration: Calibration, *, out: Path, execute: Execute, clock: Clock, stopped: Callable[[], str] = lambda: ""
+    calibration: Calibration, *, out: Path, execute: RunExecutor, clock: Clock, stopped: Callable[[], str] = lambda: ""
 ) -> CalibrationResult:
     """Run every outage that the environment supports. ``stopped`` returns the reason to start no further run, if any.
 
@@ -68,7 +68,7 @@ def calibrate(
         if reason := interrupted or stopped() or _explain_unsupported(calibration, scenario):
             results.append(OutageResult(outage=outage, problem=reason))
             continue
-        run = RunOf(run=ulid(clock), folder=out / RUNS / scenario.id / "001", repeat=1, subject={})
+        run = RunRequest(run=ulid(clock), folder=out / RUNS / scenario.id / "001", repeat=1, subject={})
         try:
             execute(make_plan(scenario, calibration.environment, calibration.capabilities, seed=0), run)
         except CannotRun as error:

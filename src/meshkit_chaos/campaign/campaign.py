@@ -23,7 +23,7 @@ from meshkit_chaos.campaign.invocation_log import (
     RunEnded,
     ScenarioRefused,
 )
-from meshkit_chaos.campaign.worst_offset_search import Search
+from meshkit_chaos.campaign.worst_offset_search import WorstOffsetSearch
 from meshkit_chaos.clock import Clock, ulid
 from meshkit_chaos.errors import CannotRun, ChaosError, EnvironmentDirty, JournalUnwritable
 from meshkit_chaos.journal import events as ev
@@ -42,11 +42,11 @@ from meshkit_chaos.slo import Duration
 
 RUNS: Final = "runs"
 VERDICT: Final = "verdict.json"
-_CONTROLS: Final = 100_000
+_CONTROL_NUMBER_OFFSET: Final = 100_000
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class RunOf:
+class RunRequest:
     """One run to execute: its ULID, its directory, its repeat number (from 1) and the build under test."""
 
     run: str
@@ -55,23 +55,23 @@ class RunOf:
     subject: dict[str, str]
 
 
-class Execute(Protocol):
+class RunExecutor(Protocol):
     """A callable that runs one plan and writes its record to the run's directory.
 
     Raises ChaosError only if the record could not be started.
     """
 
-    def __call__(self, plan: Plan, run: RunOf) -> None: ...
+    def __call__(self, plan: Plan, run: RunRequest) -> None: ...
 
 
-class Listener(Protocol):
+class CampaignListener(Protocol):
     """A receiver of progress events that the journals do not contain, for display to the user."""
 
-    def began(self, scenario: Scenario, number: int) -> None:
+    def on_run_started(self, scenario: Scenario, number: int) -> None:
         """Handle the start of the scenario's run with this repeat number."""
         ...
 
-    def judged(self, verdict: Verdict) -> None:
+    def on_verdict(self, verdict: Verdict) -> None:
         """Handle the verdict of a finished run."""
         ...
 
@@ -103,17 +103,17 @@ class Campaign:
     selection: tuple[str, ...]
     file: str
     file_digest: str
-    execute: Execute
-    listener: Listener
+    execute: RunExecutor
+    listener: CampaignListener
     environment_class: str = ""
     lease: str = ""
     fencing: int = 0
     once: bool = False
     control: bool = False
     moment: Duration | None = None
-    search: Search | None = None
-    stopped: Callable[[], str] = lambda: ""
-    was: Mapping[str, str] = field(default_factory=dict)
+    search: WorstOffsetSearch | None = None
+    stop_reason: Callable[[], str] = lambda: ""
+    previous_ids: Mapping[str, str] = field(default_factory=dict)
     options: tuple[str, ...] | None = None
     built_from: str = ""
     ci_run: str = ""
@@ -125,7 +125,7 @@ def run_campaign(campaign: Campaign, clock: Clock) -> InvocationVerdict:
     Raises JournalUnwritable if the invocation log cannot be written. The runs that are on disk by then can still be evaluated.
     """
     log = InvocationLog(campaign.out)
-    started = _started(campaign, clock)
+    started = _build_start_line(campaign, clock)
     verdicts: list[Verdict] = []
     reason = ""
     try:
@@ -140,7 +140,7 @@ def run_campaign(campaign: Campaign, clock: Clock) -> InvocationVerdict:
     return build_invocation_verdict(started.invocation, started.scenarios, verdicts, subject=campaign.subject)
 
 
-def _started(campaign: Campaign, clock: Clock) -> InvocationStarted:
+def _build_start_line(campaign: Campaign, clock: Clock) -> InvocationStarted:
     """Build the first line of the invocation log, which lists the scenarios that are expected to run."""
     return InvocationStarted(
         invocation=ulid(clock),
@@ -163,7 +163,7 @@ def _started(campaign: Campaign, clock: Clock) -> InvocationStarted:
                 owner=scenario.owner,
                 modules=scenario.modules,
                 tags=scenario.tags,
-                was=campaign.was.get(scenario.id, ""),
+                was=campaign.previous_ids.get(scenario.id, ""),
                 sought=campaign.search is not None,
             )
             for scenario in campaign.scenarios
@@ -180,40 +180,42 @@ def _run_scenario(campaign: Campaign, scenario: Scenario, log: InvocationLog, cl
 
     Returns the reason why the campaign must stop, or an empty string.
     """
-    mine: list[Verdict] = []
-    began = clock.monotonic_ns()
-    for number, drawn in _seeds(campaign.seed):
-        if reason := campaign.stopped():
+    scenario_verdicts: list[Verdict] = []
+    start_ns = clock.monotonic_ns()
+    for number, run_seed in _numbered_seeds(campaign.seed):
+        if reason := campaign.stop_reason():
             return reason
-        seed, moment = drawn, campaign.moment
+        seed, moment = run_seed, campaign.moment
         if campaign.search is not None:
             seed = campaign.seed
-            moment = campaign.search.next_moment(scenario.spread, mine, taken=clock.monotonic_ns() - began)
+            moment = campaign.search.next_offset(scenario.spread, scenario_verdicts, elapsed_ns=clock.monotonic_ns() - start_ns)
             if moment is None:
                 return ""
-        run = _announce(campaign, scenario, number, log, clock)
+        run = _announce_run(campaign, scenario, number, log, clock)
         try:
             plan = make_plan(scenario, campaign.environment, campaign.capabilities, seed=seed, moment=moment)
-            campaign.listener.began(scenario, number)
+            campaign.listener.on_run_started(scenario, number)
             campaign.execute(plan, run)
         except (CannotRun, EnvironmentDirty, JournalUnwritable) as error:
-            _refuse(campaign, scenario, log, run, error, verdicts)
+            _record_rejection(campaign, scenario, log, run, error, verdicts)
             return "" if isinstance(error, CannotRun) else error.message
         record = read_record(run.folder)
         verdict = judge(record)
         write_verdict(run.folder, verdict)
         log.append(RunEnded(scenario=scenario.id, number=number, outcome=verdict.outcome))
-        campaign.listener.judged(verdict)
+        campaign.listener.on_verdict(verdict)
         verdicts.append(verdict)
-        mine.append(verdict)
-        if reason := _must_stop(record, verdict) or _run_control(campaign, plan, run, clock):
+        scenario_verdicts.append(verdict)
+        if reason := _find_stop_reason(record, verdict) or _run_control(campaign, plan, run, clock):
             return reason
-        if campaign.once or (campaign.search is None and decide_scenario(scenario.repeats, mine)[0].state == "decided"):
+        if campaign.once or (
+            campaign.search is None and decide_scenario(scenario.repeats, scenario_verdicts)[0].state == "decided"
+        ):
             return ""
     return ""
 
 
-def _run_control(campaign: Campaign, plan: Plan, run: RunOf, clock: Clock) -> str:
+def _run_control(campaign: Campaign, plan: Plan, run: RunRequest, clock: Clock) -> str:
     """Repeat a run without its faults, if the campaign has control runs.
 
     Returns the reason why the campaign must stop, or an empty string. A control run is not announced in the invocation log, so
@@ -221,18 +223,18 @@ def _run_control(campaign: Campaign, plan: Plan, run: RunOf, clock: Clock) -> st
     """
     if not campaign.control or plan.quiet:
         return ""
-    if reason := campaign.stopped():
+    if reason := campaign.stop_reason():
         return reason
-    without = RunOf(run=ulid(clock), folder=control_folder(run.folder), repeat=run.repeat, subject=run.subject)
+    control = RunRequest(run=ulid(clock), folder=control_folder(run.folder), repeat=run.repeat, subject=run.subject)
     try:
-        campaign.execute(without_faults(plan), without)
+        campaign.execute(without_faults(plan), control)
     except (CannotRun, EnvironmentDirty, JournalUnwritable) as error:
         return "" if isinstance(error, CannotRun) else error.message
-    record = read_record(without.folder)
+    record = read_record(control.folder)
     verdict = judge(record)
-    write_verdict(without.folder, verdict)
-    campaign.listener.judged(verdict)
-    return _must_stop(record, verdict)
+    write_verdict(control.folder, verdict)
+    campaign.listener.on_verdict(verdict)
+    return _find_stop_reason(record, verdict)
 
 
 def control_folder(run: Path) -> Path:
@@ -241,10 +243,10 @@ def control_folder(run: Path) -> Path:
     It is a sibling with a number that no ordinary run has, so that every version of meshkit-chaos copies it along with the
     runs.
     """
-    return run.with_name(str(_CONTROLS + int(run.name)))
+    return run.with_name(str(_CONTROL_NUMBER_OFFSET + int(run.name)))
 
 
-def _seeds(seed: int) -> Iterator[tuple[int, int]]:
+def _numbered_seeds(seed: int) -> Iterator[tuple[int, int]]:
     """Yield run numbers from 1, each with its own seed. The first run uses ``seed`` itself."""
     number = 1
     while True:
@@ -252,16 +254,16 @@ def _seeds(seed: int) -> Iterator[tuple[int, int]]:
         number += 1
 
 
-def _announce(campaign: Campaign, scenario: Scenario, number: int, log: InvocationLog, clock: Clock) -> RunOf:
+def _announce_run(campaign: Campaign, scenario: Scenario, number: int, log: InvocationLog, clock: Clock) -> RunRequest:
     """Choose the id and directory of the next run, and write them to the invocation log."""
     relative = f"{RUNS}/{scenario.id}/{number:03d}"
-    run = RunOf(run=ulid(clock), folder=campaign.out / relative, repeat=number, subject=campaign.subject)
+    run = RunRequest(run=ulid(clock), folder=campaign.out / relative, repeat=number, subject=campaign.subject)
     log.append(RunAnnounced(scenario=scenario.id, number=number, run=run.run, folder=relative))
     return run
 
 
-def _refuse(
-    campaign: Campaign, scenario: Scenario, log: InvocationLog, run: RunOf, error: ChaosError, verdicts: list[Verdict]
+def _record_rejection(
+    campaign: Campaign, scenario: Scenario, log: InvocationLog, run: RunRequest, error: ChaosError, verdicts: list[Verdict]
 ) -> None:
     """Report that a scenario could not run to the listener and the log, and append a not-run verdict."""
     campaign.listener.refused(scenario, error.with_hint)
@@ -269,7 +271,7 @@ def _refuse(
     log.append(ScenarioRefused(scenario=scenario.id, reason=error.message))
 
 
-def _must_stop(record: Record, verdict: Verdict) -> str:
+def _find_stop_reason(record: Record, verdict: Verdict) -> str:
     """Return why the campaign must stop after this run, or an empty string if it can continue."""
     if (signal := record.first(ev.SignalReceived)) is not None:
         return f"{signal[1].signal} received"

@@ -11,7 +11,7 @@ from typing import Final
 import msgspec
 from msgspec import Struct
 
-from meshkit_chaos.campaign.json_lines import Lines
+from meshkit_chaos.campaign.json_lines import JsonLinesWriter
 from meshkit_chaos.errors import JournalDamaged
 from meshkit_chaos.json_codec import convert, encode
 from meshkit_chaos.scenario.model import Repeats
@@ -103,7 +103,7 @@ class InvocationLog:
     """The writer of ``invocation.jsonl``. Every line is on disk when ``append`` returns."""
 
     def __init__(self, folder: Path) -> None:
-        self._lines = Lines(folder / LOG)
+        self._lines = JsonLinesWriter(folder / LOG)
 
     def append(self, line: Line) -> None:
         self._lines.append(encode(line))
@@ -112,7 +112,7 @@ class InvocationLog:
         self._lines.close()
 
 
-def read_log(folder: Path) -> tuple[Line, ...]:
+def read_invocation_log(folder: Path) -> tuple[Line, ...]:
     """Return the lines of the invocation log in ``folder``, up to the first incomplete or unreadable one.
 
     Raises JournalDamaged if the log is missing or does not start with ``invocation.started``.

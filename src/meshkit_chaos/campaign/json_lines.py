@@ -12,7 +12,7 @@ from meshkit_chaos.errors import JournalUnwritable
 _HINT = "free some disk space, or choose another --out directory"
 
 
-class Lines:
+class JsonLinesWriter:
     """A durable, append-only writer of a JSON Lines file.
 
     The file must not exist, unless ``resumed`` is set. A resumed writer continues after the last complete line.
@@ -24,7 +24,7 @@ class Lines:
         try:
             make_folders(path.parent)
             if resumed:
-                _cut_torn(path)
+                _truncate_partial_line(path)
             self._descriptor = os.open(path, os.O_WRONLY | os.O_APPEND | new, 0o600)
             sync_folder(path.parent)
         except OSError as error:
@@ -47,7 +47,7 @@ class Lines:
         os.close(self._descriptor)
 
 
-def _cut_torn(path: Path) -> None:
+def _truncate_partial_line(path: Path) -> None:
     """Remove the last line of the file if it has no final newline."""
     whole = path.read_bytes().rpartition(b"\n")
     if whole[2]:

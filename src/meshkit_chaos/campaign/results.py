@@ -9,7 +9,7 @@ from pathlib import Path
 from msgspec import structs
 
 from meshkit_chaos.campaign.campaign import RUNS, control_folder
-from meshkit_chaos.campaign.invocation_log import InvocationStarted, RunAnnounced, ScenarioRefused, read_log
+from meshkit_chaos.campaign.invocation_log import InvocationStarted, RunAnnounced, ScenarioRefused, read_invocation_log
 from meshkit_chaos.errors import JournalDamaged
 from meshkit_chaos.journal.record import Record
 from meshkit_chaos.journal.record_reader import read_record
@@ -40,28 +40,28 @@ def read_results(out: Path, *, what_if: ScenarioFile | None = None) -> Results:
     ``what_if`` supplies other scenario definitions to evaluate with. Raises JournalDamaged if the directory contains no
     invocation.
     """
-    lines = read_log(out)
+    lines = read_invocation_log(out)
     started = lines[0]
     assert isinstance(started, InvocationStarted)
     refusals = {line.scenario: line.reason for line in lines if isinstance(line, ScenarioRefused)}
     scenarios = {scenario.id: scenario for scenario in what_if.scenarios} if what_if else {}
     announced = [line for line in lines if isinstance(line, RunAnnounced)]
     folders = tuple(out / line.folder for line in announced)
-    records = tuple(_record(folder, out) for folder in folders)
+    records = tuple(_try_read_record(folder, out) for folder in folders)
     verdicts = [
-        _judged(line, record, started, scenarios.get(line.scenario))
+        _evaluate_run(line, record, started, scenarios.get(line.scenario))
         if record is not None
-        else _without_record(line, started, refusals.get(line.scenario))
+        else _verdict_without_record(line, started, refusals.get(line.scenario))
         for line, record in zip(announced, records, strict=True)
     ]
-    controls = tuple(_controls(announced, folders, out, scenarios))
+    controls = tuple(_evaluate_control_runs(announced, folders, out, scenarios))
     joined = build_invocation_verdict(
         started.invocation, started.scenarios, verdicts, subject=started.subject, controls=controls
     )
     return Results(started=started, verdict=joined, records=records, folders=folders)
 
 
-def left_dirty(out: Path) -> tuple[Path, ...]:
+def find_dirty_runs(out: Path) -> tuple[Path, ...]:
     """Return the directories of the runs whose journals show that they left their environment dirty.
 
     ``out`` is the directory of an invocation or of a single run.
@@ -70,7 +70,7 @@ def left_dirty(out: Path) -> tuple[Path, ...]:
     return tuple(journal.parent for journal in journals if journal.is_file() and _is_dirty(journal.parent))
 
 
-def torn_down(folder: Path) -> bool:
+def is_torn_down(folder: Path) -> bool:
     """Return whether everything that the run in ``folder`` deployed is gone, so that nothing needs recovery.
 
     The run's journal must be readable.
@@ -88,7 +88,7 @@ def _is_dirty(folder: Path) -> bool:
     return determine_environment_state(Record(entries=tuple(entries)))[0] == "dirty"
 
 
-def _record(folder: Path, out: Path) -> Record | None:
+def _try_read_record(folder: Path, out: Path) -> Record | None:
     """Return the record of the run in ``folder``, or None if it is unreadable.
 
     Raises JournalDamaged if ``folder`` is outside the invocation's directory ``out``.
@@ -101,48 +101,48 @@ def _record(folder: Path, out: Path) -> Record | None:
         return None
 
 
-def _judged(line: RunAnnounced, record: Record, invocation: InvocationStarted, scenario: Scenario | None) -> Verdict:
+def _evaluate_run(line: RunAnnounced, record: Record, invocation: InvocationStarted, scenario: Scenario | None) -> Verdict:
     """Return the verdict of an announced run, treating a record that belongs to another run as damaged."""
-    began = record.started
-    if began is not None and (began.run, began.plan.scenario.id) == (line.run, line.scenario):
+    started = record.started
+    if started is not None and (started.run, started.plan.scenario.id) == (line.run, line.scenario):
         return judge(record, scenario=scenario)
-    if began is not None:
+    if started is not None:
         record = replace(
             record, damage=(*record.damage, "the journal belongs to a different run than the one in the invocation log")
         )
-    title = _title(line, invocation)
+    title = _scenario_title(line, invocation)
     return structs.replace(judge(record), run=line.run, scenario=line.scenario, title=title, repeat=line.number)
 
 
-def _controls(
+def _evaluate_control_runs(
     announced: Sequence[RunAnnounced], folders: Sequence[Path], out: Path, scenarios: Mapping[str, Scenario]
 ) -> Iterator[Verdict]:
     """Yield the verdicts of the control runs. A record counts only if its own journal marks it as a control run."""
     for line, folder in zip(announced, folders, strict=True):
-        beside = control_folder(folder) if folder.name.isdecimal() else None
-        record = _record(beside, out) if beside is not None and (beside / JOURNAL).is_file() else None
-        began = record.started if record is not None else None
-        if record is not None and began is not None and began.control and began.plan.scenario.id == line.scenario:
+        control_dir = control_folder(folder) if folder.name.isdecimal() else None
+        record = _try_read_record(control_dir, out) if control_dir is not None and (control_dir / JOURNAL).is_file() else None
+        started = record.started if record is not None else None
+        if record is not None and started is not None and started.control and started.plan.scenario.id == line.scenario:
             yield judge(record, scenario=scenarios.get(line.scenario))
 
 
-def _title(line: RunAnnounced, invocation: InvocationStarted) -> str:
+def _scenario_title(line: RunAnnounced, invocation: InvocationStarted) -> str:
     return next((scenario.title for scenario in invocation.scenarios if scenario.id == line.scenario), "")
 
 
-def _without_record(line: RunAnnounced, started: InvocationStarted, refusal: str | None) -> Verdict:
+def _verdict_without_record(line: RunAnnounced, started: InvocationStarted, rejection: str | None) -> Verdict:
     """Return the verdict of an announced run that left no record: not-run if rejected, otherwise inconclusive."""
     name, sentence = (
-        ("can-run", f"{line.scenario} was not run: {refusal}") if refusal else ("has-record", "the run left no journal")
+        ("can-run", f"{line.scenario} was not run: {rejection}") if rejection else ("has-record", "the run left no journal")
     )
-    finding = Finding(about="assumption", id=name, verdict="not-run" if refusal else "inconclusive", sentence=sentence)
+    finding = Finding(about="assumption", id=name, verdict="not-run" if rejection else "inconclusive", sentence=sentence)
     return Verdict(
         run=line.run,
         scenario=line.scenario,
-        title=_title(line, started),
+        title=_scenario_title(line, started),
         verdict=finding.verdict,
-        outcome="not-run" if refusal else "crashed",
-        environment="untouched" if refusal else "unknown",
+        outcome="not-run" if rejection else "crashed",
+        environment="untouched" if rejection else "unknown",
         findings=(finding,),
         repeat=line.number,
         subject=started.subject,

@@ -11,7 +11,7 @@ from meshkit_chaos.scenario.model import Scenario
 from meshkit_chaos.scenario.names import have_common_name
 
 
-def select(scenarios: Sequence[Scenario], *, patterns: Sequence[str], tags: Sequence[str]) -> tuple[Scenario, ...]:
+def select_scenarios(scenarios: Sequence[Scenario], *, patterns: Sequence[str], tags: Sequence[str]) -> tuple[Scenario, ...]:
     """Return the scenarios that match any of the patterns and have any of the tags, in file order.
 
     An empty list of patterns or tags does not restrict the selection. Raises UsageError for an unknown plain id, whereas a glob

@@ -16,8 +16,14 @@ from dataclasses import dataclass, field
 from itertools import pairwise
 from typing import Final, Protocol
 
-from meshkit_chaos.campaign.failure_statistics import SequentialTest, suited_to
-from meshkit_chaos.campaign.scenario_reductions import Dial, dials, removable, simpler, without
+from meshkit_chaos.campaign.failure_statistics import SequentialTest, design_sequential_test
+from meshkit_chaos.campaign.scenario_reductions import (
+    TunableValue,
+    find_tunable_values,
+    list_simplifications,
+    removable_step_ids,
+    without_steps,
+)
 from meshkit_chaos.json_codec import encode
 from meshkit_chaos.scenario.model import Scenario
 
@@ -39,17 +45,17 @@ class Stopped(Exception):
 class ShrinkProgress(Protocol):
     """A receiver of the progress of a shrink search, for display to the user."""
 
-    def measured(self, failures: int, runs: int, test: SequentialTest | None) -> None:
+    def on_failure_rate(self, failures: int, runs: int, test: SequentialTest | None) -> None:
         """Handle the measured failure rate of the original scenario. ``test`` is None if it never failed."""
         ...
 
-    def decided(self, what: str, kept: bool, failures: int, runs: int) -> None:
+    def on_decision(self, what: str, kept: bool, failures: int, runs: int) -> None:
         """Handle the decision to keep or discard the reduction that ``what`` describes."""
         ...
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Questions:
+class ShrinkConfig:
     """The callbacks and limits of a shrink search.
 
     ``is_valid`` checks a candidate scenario. ``attempt`` runs it once and returns whether it failed like the original, and
@@ -57,17 +63,17 @@ class Questions:
     reproduce the failure, and ``confirm_runs`` runs to confirm the result.
     """
 
-    sound: Callable[[Scenario], bool]
+    is_valid: Callable[[Scenario], bool]
     attempt: Callable[[Scenario], bool]
-    again: Callable[[Scenario], bool]
-    told: ShrinkProgress
+    confirm_attempt: Callable[[Scenario], bool]
+    progress: ShrinkProgress
     error: float = 0.05
     first: int = 20
-    confirm: int = 10
+    confirm_runs: int = 10
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Shrunk:
+class ShrinkOutcome:
     """The smallest failing scenario that a shrink search found.
 
     ``failures`` and ``runs`` count the confirmation runs. ``reductions`` describes the changes that were kept. ``stopped`` is
@@ -85,32 +91,32 @@ class Shrunk:
     @property
     def confirmed(self) -> bool:
         """Whether the confirmation runs also show that the reduced scenario still fails."""
-        return self.test is not None and self.failures >= 2 and self.failures / self.runs > self.test.seldom
+        return self.test is not None and self.failures >= 2 and self.failures / self.runs > self.test.low_rate
 
 
 @dataclass(slots=True)
-class _Found:
+class _Reduction:
     """A reduced scenario that still fails, and a description of the change that produced it."""
 
     scenario: Scenario
-    what: str
+    description: str
 
 
 @dataclass(slots=True)
-class _Search:
+class _ShrinkState:
     """The state of a shrink search: the reductions accepted so far, and the cached decision for each candidate."""
 
-    asked: Questions
+    config: ShrinkConfig
     test: SequentialTest
-    forms: list[_Found]
+    accepted: list[_Reduction]
     decisions: dict[bytes, bool] = field(default_factory=dict)
 
     @property
     def best(self) -> Scenario:
         """The smallest scenario so far that still fails."""
-        return self.forms[-1].scenario
+        return self.accepted[-1].scenario
 
-    def keeps(self, scenario: Scenario, what: str) -> bool:
+    def try_reduction(self, scenario: Scenario, description: str) -> bool:
         """Return whether a candidate is valid and still fails, and if so make it the best scenario.
 
         Decisions are cached, so no candidate is tested twice.
@@ -119,74 +125,74 @@ class _Search:
             return False
         key = encode(scenario)
         if key not in self.decisions:
-            self.decisions[key] = self.asked.sound(scenario) and self._still_fails(scenario, what)
+            self.decisions[key] = self.config.is_valid(scenario) and self._still_fails(scenario, description)
         if self.decisions[key]:
-            self.forms.append(_Found(scenario, what))
+            self.accepted.append(_Reduction(scenario, description))
         return self.decisions[key]
 
-    def given(self, outcomes: Sequence[bool], stopped: str) -> Shrunk:
+    def build_outcome(self, outcomes: Sequence[bool], stopped: str) -> ShrinkOutcome:
         """Return the search's result for the best scenario, given the outcomes of its confirmation runs."""
-        return Shrunk(
+        return ShrinkOutcome(
             scenario=self.best,
             failures=sum(outcomes),
             runs=len(outcomes),
-            kept=_last_words(form.what for form in self.forms if form.what),
+            kept=_latest_descriptions(reduction.description for reduction in self.accepted if reduction.description),
             test=self.test,
             stopped=stopped,
         )
 
-    def _still_fails(self, scenario: Scenario, what: str) -> bool:
+    def _still_fails(self, scenario: Scenario, description: str) -> bool:
         """Run a candidate until the sequential test decides, report the decision, and return whether it still fails."""
         outcomes: list[bool] = []
         while (state := self.test.decide(outcomes)) == "open":
-            outcomes.append(self.asked.attempt(scenario))
-        self.asked.told.decided(what, state == "still", sum(outcomes), len(outcomes))
+            outcomes.append(self.config.attempt(scenario))
+        self.config.progress.on_decision(description, state == "still", sum(outcomes), len(outcomes))
         return state == "still"
 
 
-def _last_words(said: Iterable[str]) -> tuple[str, ...]:
+def _latest_descriptions(descriptions: Iterable[str]) -> tuple[str, ...]:
     """Return the descriptions of reductions, keeping only the last for a number that was reduced several times."""
-    return tuple({line.partition(": ")[0]: line for line in said}.values())
+    return tuple({line.partition(": ")[0]: line for line in descriptions}.values())
 
 
-def shrink(scenario: Scenario, asked: Questions) -> Shrunk:
+def shrink(scenario: Scenario, config: ShrinkConfig) -> ShrinkOutcome:
     """Reduce a failing scenario as far as it still fails, and confirm the result with new runs.
 
     Never raises ``Stopped``. A search that is stopped returns the best scenario so far.
     """
     try:
-        failures, runs = _measured(scenario, asked)
+        failures, runs = _measure_failure_rate(scenario, config)
     except Stopped as stop:
-        return Shrunk(scenario=scenario, failures=0, runs=0, kept=(), test=None, stopped=stop.reason)
+        return ShrinkOutcome(scenario=scenario, failures=0, runs=0, kept=(), test=None, stopped=stop.reason)
     if not failures:
-        asked.told.measured(0, runs, None)
-        return Shrunk(scenario=scenario, failures=0, runs=runs, kept=(), test=None)
-    search = _Search(asked, suited_to(failures / runs, error=asked.error), [_Found(scenario, "")])
-    asked.told.measured(failures, runs, search.test)
+        config.progress.on_failure_rate(0, runs, None)
+        return ShrinkOutcome(scenario=scenario, failures=0, runs=runs, kept=(), test=None)
+    search = _ShrinkState(config, design_sequential_test(failures / runs, error=config.error), [_Reduction(scenario, "")])
+    config.progress.on_failure_rate(failures, runs, search.test)
     try:
-        _leave_out_steps(search)
-        _take_structure_away(search)
-        _turn_numbers_down(search)
+        _remove_steps(search)
+        _simplify_structure(search)
+        _reduce_numbers(search)
     except Stopped as stop:
-        return search.given((), stop.reason) if stop.over else _confirmed(search, stop.reason)
-    return _confirmed(search, "")
+        return search.build_outcome((), stop.reason) if stop.over else _confirm_best(search, stop.reason)
+    return _confirm_best(search, "")
 
 
-def _measured(scenario: Scenario, asked: Questions) -> tuple[int, int]:
+def _measure_failure_rate(scenario: Scenario, config: ShrinkConfig) -> tuple[int, int]:
     """Run the scenario until it has failed a few times or the run limit is reached, and return (failures, runs)."""
     failures = runs = 0
-    while runs < asked.first and failures < _ENOUGH_FAILURES:
-        failures += asked.attempt(scenario)
+    while runs < config.first and failures < _ENOUGH_FAILURES:
+        failures += config.attempt(scenario)
         runs += 1
     return failures, runs
 
 
-def _leave_out_steps(search: _Search) -> None:
+def _remove_steps(search: _ShrinkState) -> None:
     """Remove steps by delta debugging: try halves and then smaller parts, until no single step can be removed."""
-    whole = search.best
-    steps, parts = removable(whole.steps), 2
+    original = search.best
+    steps, parts = removable_step_ids(original.steps), 2
     while len(steps) > 1:
-        chosen = _smaller(search, whole, steps, _cut(steps, parts))
+        chosen = _find_failing_subset(search, original, steps, _split_evenly(steps, parts))
         if chosen is not None:
             steps, parts = chosen, max(2, min(parts - 1, len(chosen)))
         elif parts >= len(steps):
@@ -195,71 +201,75 @@ def _leave_out_steps(search: _Search) -> None:
             parts = min(2 * parts, len(steps))
 
 
-def _cut(steps: tuple[str, ...], parts: int) -> list[tuple[str, ...]]:
+def _split_evenly(steps: tuple[str, ...], parts: int) -> list[tuple[str, ...]]:
     """Split step ids into consecutive parts of nearly equal size."""
     ends = [len(steps) * number // parts for number in range(parts + 1)]
     return [steps[begin:end] for begin, end in pairwise(ends)]
 
 
-def _smaller(
-    search: _Search, whole: Scenario, steps: tuple[str, ...], parts: Sequence[tuple[str, ...]]
+def _find_failing_subset(
+    search: _ShrinkState, original: Scenario, steps: tuple[str, ...], parts: Sequence[tuple[str, ...]]
 ) -> tuple[str, ...] | None:
     """Return the first part of the steps, or else the first complement of a part, that still fails, or None."""
-    rests = [tuple(name for name in steps if name not in part) for part in parts]
-    for kept in dict.fromkeys((*parts, *rests)):
+    complements = [tuple(name for name in steps if name not in part) for part in parts]
+    for kept in dict.fromkeys((*parts, *complements)):
         left_out = [name for name in steps if name not in kept]
-        gone = frozenset(removable(whole.steps)) - set(kept)
-        if left_out and kept and search.keeps(without(whole, gone), f"without {', '.join(left_out)}"):
+        removed = frozenset(removable_step_ids(original.steps)) - set(kept)
+        if left_out and kept and search.try_reduction(without_steps(original, removed), f"without {', '.join(left_out)}"):
             return kept
     return None
 
 
-def _take_structure_away(search: _Search) -> None:
+def _simplify_structure(search: _ShrinkState) -> None:
     """Apply structural simplifications, such as removing a repetition, for as long as the scenario still fails."""
-    while any(search.keeps(form.scenario, form.what) for form in simpler(search.best)):
+    while any(
+        search.try_reduction(candidate.scenario, candidate.description) for candidate in list_simplifications(search.best)
+    ):
         pass
 
 
-def _turn_numbers_down(search: _Search) -> None:
+def _reduce_numbers(search: _ShrinkState) -> None:
     """Make each number in the scenario as mild as possible, one at a time and in the order of the steps."""
-    for what in [dial.what for dial in dials(search.best)]:
-        for dial in [found for found in dials(search.best) if found.what == what]:
-            _turn_down(search, dial)
+    for label in [tunable.label for tunable in find_tunable_values(search.best)]:
+        for tunable in [found for found in find_tunable_values(search.best) if found.label == label]:
+            _reduce_number(search, tunable)
 
 
-def _turn_down(search: _Search, dial: Dial) -> None:
+def _reduce_number(search: _ShrinkState, tunable: TunableValue) -> None:
     """Bisect one number to the mildest value at which the scenario still fails."""
 
-    def fails(value: float) -> bool:
-        return search.keeps(dial.turned(value), f"{dial.what}: {dial.written(value)}")
+    def fails_at(value: float) -> bool:
+        return search.try_reduction(tunable.apply(value), f"{tunable.label}: {tunable.format_value(value)}")
 
-    if fails(dial.gentlest):
+    if fails_at(tunable.gentlest):
         return
-    failing, passing = dial.value, dial.gentlest
-    while (middle := dial.between(failing, passing)) is not None:
-        if fails(middle):
+    failing, passing = tunable.value, tunable.gentlest
+    while (middle := tunable.midpoint(failing, passing)) is not None:
+        if fails_at(middle):
             failing = middle
         else:
             passing = middle
 
 
-def _confirmed(search: _Search, stopped: str) -> Shrunk:
+def _confirm_best(search: _ShrinkState, stopped: str) -> ShrinkOutcome:
     """Confirm the best scenario with new runs, falling back to the previous reduction if it no longer fails."""
     while True:
         outcomes: list[bool] = []
         try:
-            while len(outcomes) < search.asked.confirm and not _lost(search, outcomes):
-                outcomes.append(search.asked.again(search.best))
+            while len(outcomes) < search.config.confirm_runs and not _is_refuted(search, outcomes):
+                outcomes.append(search.config.confirm_attempt(search.best))
         except Stopped as stop:
-            return search.given(outcomes, stop.reason)
-        if not _lost(search, outcomes):
-            return search.given(outcomes, stopped)
-        search.asked.told.decided(f"{search.forms.pop().what}, run again", False, sum(outcomes), len(outcomes))
+            return search.build_outcome(outcomes, stop.reason)
+        if not _is_refuted(search, outcomes):
+            return search.build_outcome(outcomes, stopped)
+        search.config.progress.on_decision(
+            f"{search.accepted.pop().description}, run again", False, sum(outcomes), len(outcomes)
+        )
 
 
-def _lost(search: _Search, outcomes: Sequence[bool]) -> bool:
+def _is_refuted(search: _ShrinkState, outcomes: Sequence[bool]) -> bool:
     """Return whether confirmation runs show that the latest reduction no longer fails.
 
     This is never true for the original scenario, which has no fallback.
     """
-    return len(search.forms) > 1 and search.test.decide(outcomes) == "no-longer"
+    return len(search.accepted) > 1 and search.test.decide(outcomes) == "no-longer"

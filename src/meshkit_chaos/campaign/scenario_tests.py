@@ -14,7 +14,7 @@ from typing import Final
 
 from msgspec import structs
 
-from meshkit_chaos.campaign.offset_sweep import Struck, Sweep, moments_over, over_the_cycle
+from meshkit_chaos.campaign.offset_sweep import OffsetSweep, SweepRun, describe_sweep_mismatches, sweep_offsets
 from meshkit_chaos.environments.kinds.simulated.scripted_environment import (
     ScriptedEnvironment,
     effective_lease,
@@ -40,7 +40,7 @@ _SEED: Final = 1
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Rehearsed:
+class ScenarioTestResult:
     """The result of one test of one scenario.
 
     ``differences`` has a sentence for each deviation from the expected result. ``sweep`` holds the results at other injection
@@ -51,7 +51,7 @@ class Rehearsed:
     scenario: str
     verdict: Verdict
     differences: tuple[str, ...]
-    sweep: Sweep | None = None
+    sweep: OffsetSweep | None = None
 
     @property
     def ok(self) -> bool:
@@ -61,20 +61,20 @@ class Rehearsed:
     @property
     def verdicts(self) -> tuple[Verdict, ...]:
         """The verdicts at all injection offsets, starting with the tested offset."""
-        return (self.verdict, *(one.verdict for one in self.sweep.strikes)) if self.sweep is not None else (self.verdict,)
+        return (self.verdict, *(run.verdict for run in self.sweep.runs)) if self.sweep is not None else (self.verdict,)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Untested:
+class UntestedObjective:
     """An objective that counts towards the verdict, but that no test has shown to be able to fail."""
 
     scenario: str
     objective: str
 
 
-def rehearse(
+def run_scenario_test(
     test: ScenarioTest, scenario: Scenario, description: EnvironmentDescription, *, folder: Path, base: Path
-) -> Rehearsed:
+) -> ScenarioTestResult:
     """Run one test of a scenario, and compare the verdict with the expected one.
 
     The record is written to ``folder``, which must be new. Paths of recorded runs are relative to ``base``. Raises
@@ -83,30 +83,30 @@ def rehearse(
     if test.record is not None:
         verdict = judge(read_record(base / test.record), scenario=scenario)
     else:
-        verdict = staged(scenario, test.world, description, folder=folder)
-    own = tuple(differences(test.expected, verdict))
+        verdict = simulate_scenario(scenario, test.world, description, folder=folder)
+    mismatches = tuple(describe_mismatches(test.expected, verdict))
     lease = effective_lease(test.world, description) if test.record is None and fault_steps(scenario.steps) else None
     if lease is None:
-        return Rehearsed(test=test, scenario=scenario.id, verdict=verdict, differences=own)
-    sweep = _swept(test, scenario, description, cycle=lease.renewed, folder=folder)
-    told = over_the_cycle(verdict, own, sweep, wanted=test.expected.moments)
-    return Rehearsed(test=test, scenario=scenario.id, verdict=verdict, differences=told, sweep=sweep)
+        return ScenarioTestResult(test=test, scenario=scenario.id, verdict=verdict, differences=mismatches)
+    sweep = _sweep_offsets(test, scenario, description, cycle=lease.renewed, folder=folder)
+    all_mismatches = describe_sweep_mismatches(verdict, mismatches, sweep, wanted=test.expected.moments)
+    return ScenarioTestResult(test=test, scenario=scenario.id, verdict=verdict, differences=all_mismatches, sweep=sweep)
 
 
-def _swept(
+def _sweep_offsets(
     test: ScenarioTest, scenario: Scenario, description: EnvironmentDescription, *, cycle: Duration, folder: Path
-) -> Sweep:
+) -> OffsetSweep:
     """Run the test at injection offsets spread over a whole cycle. Each run is recorded next to ``folder``."""
-    spread = structs.replace(scenario, spread=cycle)
-    found = []
-    for number, moment in enumerate(moments_over(cycle), start=1):
-        own = folder.with_name(f"{folder.name}-{number}")
-        verdict = staged(spread, test.world, description, folder=own, moment=moment)
-        found.append(Struck(verdict=verdict, differences=tuple(differences(test.expected, verdict))))
-    return Sweep(cycle=cycle, strikes=tuple(found))
+    with_window = structs.replace(scenario, spread=cycle)
+    runs = []
+    for number, moment in enumerate(sweep_offsets(cycle), start=1):
+        run_folder = folder.with_name(f"{folder.name}-{number}")
+        verdict = simulate_scenario(with_window, test.world, description, folder=run_folder, moment=moment)
+        runs.append(SweepRun(verdict=verdict, differences=tuple(describe_mismatches(test.expected, verdict))))
+    return OffsetSweep(cycle=cycle, runs=tuple(runs))
 
 
-def staged(
+def simulate_scenario(
     scenario: Scenario,
     world: World,
     description: EnvironmentDescription,
@@ -123,7 +123,7 @@ def staged(
     clock = VirtualClock(loop)
     mesh = simulated_description(description)
     environment = ScriptedEnvironment(
-        mesh, taking_place(world, scenario), clock, marker=_RUN, probes=unique_probes(scenario.indicators)
+        mesh, adapt_world_to_roles(world, scenario), clock, marker=_RUN, probes=unique_probes(scenario.indicators)
     )
     once = structs.replace(scenario, repeats=Repeats())
     try:
@@ -132,28 +132,28 @@ def staged(
         loop.close()
         return not_run_verdict(once, run=_RUN, reason=error.message, subject={})
     plan = without_faults(plan) if control else plan
-    run_in_virtual_time(loop, _run(_order(plan, environment, clock, folder), environment, clock))
+    run_in_virtual_time(loop, _run_and_close(_build_run_order(plan, environment, clock, folder), environment, clock))
     record = read_record(folder)
     for _, received in record.of(SignalReceived):  # meant for the command; simulations send no signals
         signal.raise_signal(signal.Signals[received.signal])
     return judge(record)
 
 
-def taking_place(world: World, scenario: Scenario) -> World:
+def adapt_world_to_roles(world: World, scenario: Scenario) -> World:
     """Return the world with ``leader back after`` turned into an outage, if faults target only its own ``roles``.
 
     Such a system has several leaders, or other leaders than the simulation's built-in one. The faults might miss the built-in
     leader, and the setting would then have no effect.
     """
-    said = world.election is not None or not world.elects or world.lease is not None
+    has_election = world.election is not None or not world.elects or world.lease is not None
     roles = {step.target.role for step in fault_steps(scenario.steps)}
-    if not said or not roles or not roles <= set(world.roles):
+    if not has_election or not roles or not roles <= set(world.roles):
         return world
     lost = WorldWindow(lasting=(world.election or Duration(0)) if world.elects else None, leased=world.lease is not None)
     return structs.replace(world, out_of_order=(*world.out_of_order, lost))
 
 
-async def _run(order: RunRequest, environment: ScriptedEnvironment, clock: VirtualClock) -> None:
+async def _run_and_close(order: RunRequest, environment: ScriptedEnvironment, clock: VirtualClock) -> None:
     """Execute one run, and then close its simulated environment."""
     try:
         await run_once(order, clock)
@@ -161,7 +161,7 @@ async def _run(order: RunRequest, environment: ScriptedEnvironment, clock: Virtu
         await environment.close()
 
 
-def _order(plan: Plan, environment: ScriptedEnvironment, clock: VirtualClock, folder: Path) -> RunRequest:
+def _build_run_order(plan: Plan, environment: ScriptedEnvironment, clock: VirtualClock, folder: Path) -> RunRequest:
     """Build the runner's input for one run in a simulated environment, without a watchdog."""
     metrics = plan.environment.metrics
     return RunRequest(
@@ -192,26 +192,26 @@ def _order(plan: Plan, environment: ScriptedEnvironment, clock: VirtualClock, fo
     )
 
 
-def differences(expected: ExpectedResult, verdict: Verdict) -> Iterator[str]:
+def describe_mismatches(expected: ExpectedResult, verdict: Verdict) -> Iterator[str]:
     """Yield a sentence for each way in which a verdict differs from the test's expectation."""
     found = {finding.id: finding for finding in verdict.findings if finding.about == "objective"}
     if expected.verdict is not None and verdict.verdict != expected.verdict:
-        yield f"expected {expected.verdict}, got {verdict.verdict}: {reason(verdict)}"
+        yield f"expected {expected.verdict}, got {verdict.verdict}: {deciding_sentence(verdict)}"
     for facet in ("environment", "outcome"):
         wanted, got = getattr(expected, facet), getattr(verdict, facet)
         if wanted is not None and wanted != got:
             yield f"expected {facet} {wanted}, got {got}"
-    judged = {**dict.fromkeys(expected.blamed, expected.verdict), **expected.objectives}
-    for name, wanted in judged.items():
+    expected_verdicts = {**dict.fromkeys(expected.blamed, expected.verdict), **expected.objectives}
+    for name, wanted in expected_verdicts.items():
         if name not in found:
             yield f"expected {name} to be {wanted}, but it was not evaluated"
         elif found[name].verdict != wanted:
             yield f"expected {name} to be {wanted}, got {found[name].verdict}: {found[name].sentence}"
-    if expected.says is not None and not any(_contains(finding.sentence, expected.says) for finding in verdict.findings):
-        yield f"no finding contains {expected.says!r}; the deciding finding is: {reason(verdict)}"
+    if expected.says is not None and not any(_contains_phrase(finding.sentence, expected.says) for finding in verdict.findings):
+        yield f"no finding contains {expected.says!r}; the deciding finding is: {deciding_sentence(verdict)}"
 
 
-def _contains(sentence: str, phrase: str) -> bool:
+def _contains_phrase(sentence: str, phrase: str) -> bool:
     """Return whether the sentence contains the phrase, treating "did not bite" in it as "did not take effect".
 
     Existing tests may use that wording in ``says``.
@@ -219,7 +219,7 @@ def _contains(sentence: str, phrase: str) -> bool:
     return phrase.replace("did not bite", "did not take effect") in sentence
 
 
-def reason(verdict: Verdict) -> str:
+def deciding_sentence(verdict: Verdict) -> str:
     """Return the sentence of the finding that decided the verdict, or of the first objective if all passed."""
     counted = [finding for finding in verdict.findings if not finding.informational]
     decisive = [finding for finding in counted if finding.verdict == verdict.verdict]
@@ -227,7 +227,9 @@ def reason(verdict: Verdict) -> str:
     return next((finding.sentence for finding in (*objectives, *decisive, *counted)), "nothing was evaluated")
 
 
-def untested(scenarios: Iterable[Scenario], results: Sequence[Rehearsed]) -> tuple[Untested, ...]:
+def find_untested_objectives(
+    scenarios: Iterable[Scenario], results: Sequence[ScenarioTestResult]
+) -> tuple[UntestedObjective, ...]:
     """Return the objectives that count towards a verdict, but that no successful test has made fail."""
     failed = {
         (result.scenario, finding.id)
@@ -238,7 +240,7 @@ def untested(scenarios: Iterable[Scenario], results: Sequence[Rehearsed]) -> tup
         if finding.about == "objective" and finding.verdict == "fail"
     }
     return tuple(
-        Untested(scenario=scenario.id, objective=objective.id)
+        UntestedObjective(scenario=scenario.id, objective=objective.id)
         for scenario in scenarios
         for objective in scenario.objectives
         if not objective.informational and (scenario.id, objective.id) not in failed

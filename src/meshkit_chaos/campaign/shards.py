@@ -15,7 +15,7 @@ from meshkit_chaos.errors import UsageError
 from meshkit_chaos.scenario.model import Scenario
 from meshkit_chaos.text_formatting import format_count
 
-_FORM: Final = re.compile(r"([1-9]\d{0,3})/([1-9]\d{0,3})")
+_SHARD_PATTERN: Final = re.compile(r"([1-9]\d{0,3})/([1-9]\d{0,3})")
 
 
 @dataclass(frozen=True, slots=True)
@@ -23,12 +23,12 @@ class Shard:
     """One of several equal parts of the selected scenarios, for one CI job. ``number`` counts from 1."""
 
     number: int
-    of: int
+    total: int
 
     @classmethod
     def parse(cls, text: str) -> Shard:
         """Parse ``I/N``. Raises UsageError if the text is invalid."""
-        found = _FORM.fullmatch(text)
+        found = _SHARD_PATTERN.fullmatch(text)
         if found is None or int(found[1]) > int(found[2]):
             raise UsageError(
                 f"--shard {text!r} is invalid; expected I/N, with I from 1 to N",
@@ -37,15 +37,15 @@ class Shard:
         return cls(int(found[1]), int(found[2]))
 
     def __str__(self) -> str:
-        return f"{self.number}/{self.of}"
+        return f"{self.number}/{self.total}"
 
     def part(self, scenarios: tuple[Scenario, ...]) -> tuple[Scenario, ...]:
         """Return the scenarios that belong to this shard. Raises UsageError if there are fewer scenarios than shards."""
-        if self.of > len(scenarios):
+        if self.total > len(scenarios):
             raise UsageError(
                 f"--shard {self}: only {format_count(len(scenarios), 'scenario')} selected, so a shard would be empty",
                 hint=f"split the scenarios into at most {format_count(len(scenarios), 'shard')}, and use the same total "
                 "in every "
                 "CI job",
             )
-        return scenarios[self.number - 1 :: self.of]
+        return scenarios[self.number - 1 :: self.total]

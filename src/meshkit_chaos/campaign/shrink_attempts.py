@@ -17,8 +17,8 @@ import msgspec
 from msgspec import Struct
 
 from meshkit_chaos.campaign.campaign import Campaign, run_campaign
-from meshkit_chaos.campaign.invocation_log import InvocationEnded, read_log
-from meshkit_chaos.campaign.json_lines import Lines
+from meshkit_chaos.campaign.invocation_log import InvocationEnded, read_invocation_log
+from meshkit_chaos.campaign.json_lines import JsonLinesWriter
 from meshkit_chaos.campaign.scenario_shrinker import Stopped
 from meshkit_chaos.clock import Clock
 from meshkit_chaos.errors import JournalDamaged, JournalUnwritable, UsageError
@@ -33,7 +33,7 @@ TRIES: Final = "tries"
 Purpose = Literal["search", "confirm"]
 
 
-class SearchStarted(Struct, frozen=True, kw_only=True, tag_field="kind", tag="search.started"):
+class ShrinkStarted(Struct, frozen=True, kw_only=True, tag_field="kind", tag="search.started"):
     """The first line of a shrink log, which identifies the search.
 
     ``run`` is the id of the failed run. A search can be resumed only if all fields are equal.
@@ -61,27 +61,27 @@ class AttemptEnded(Struct, frozen=True, kw_only=True, tag_field="kind", tag="att
     failed: bool
 
 
-Line = SearchStarted | AttemptEnded
+ShrinkLogLine = ShrinkStarted | AttemptEnded
 
 
-def read_search(folder: Path) -> tuple[SearchStarted, tuple[AttemptEnded, ...]]:
+def read_shrink_log(folder: Path) -> tuple[ShrinkStarted, tuple[AttemptEnded, ...]]:
     """Return the first line of the shrink log in ``folder`` and its attempts, up to the first unreadable line.
 
     Raises JournalDamaged if the log is missing or does not start with ``search.started``.
     """
     path = folder / LOG
-    found: list[Line] = []
+    lines: list[ShrinkLogLine] = []
     for raw in path.read_bytes().splitlines() if path.is_file() else ():
         try:
-            found.append(convert(msgspec.json.decode(raw), Line))
+            lines.append(convert(msgspec.json.decode(raw), ShrinkLogLine))
         except (msgspec.MsgspecError, ValueError, RecursionError):
             break
-    if not found or not isinstance(found[0], SearchStarted):
+    if not lines or not isinstance(lines[0], ShrinkStarted):
         raise JournalDamaged(f"{folder} contains no search to resume", hint="pass the directory that you used as --out")
-    return found[0], tuple(line for line in found if isinstance(line, AttemptEnded))
+    return lines[0], tuple(line for line in lines if isinstance(line, AttemptEnded))
 
 
-class Attempts:
+class ShrinkAttempts:
     """The runner of a shrink search's candidate scenarios, which logs each outcome and enforces the budget.
 
     ``template`` is the campaign whose settings every run uses, and its ``out`` is the search's directory. ``max_runs`` and
@@ -89,68 +89,75 @@ class Attempts:
     """
 
     def __init__(
-        self, like: Campaign, started: SearchStarted, *, clock: Clock, most: int | None, budget: Duration | None, resume: bool
+        self,
+        template: Campaign,
+        started: ShrinkStarted,
+        *,
+        clock: Clock,
+        max_runs: int | None,
+        budget: Duration | None,
+        resume: bool,
     ) -> None:
-        self._like, self._objective, self._clock, self._most = like, started.objective, clock, most
-        self._until = None if budget is None else clock.monotonic_ns() + budget.ns
-        self._known: dict[tuple[str, str], deque[bool]] = {}
+        self._template, self._objective, self._clock, self._most = template, started.objective, clock, max_runs
+        self._deadline_ns = None if budget is None else clock.monotonic_ns() + budget.ns
+        self._logged_outcomes: dict[tuple[str, str], deque[bool]] = {}
         self.made = 0
         self.failed = 0
         self.dirty = False
-        self._number = self._recall(started) if resume else 0
-        self._lines = Lines(like.out / LOG, resumed=resume)
+        self._number = self._load_earlier_outcomes(started) if resume else 0
+        self._lines = JsonLinesWriter(template.out / LOG, resumed=resume)
         if not resume:
             self._lines.append(encode(started))
 
-    def _recall(self, started: SearchStarted) -> int:
+    def _load_earlier_outcomes(self, started: ShrinkStarted) -> int:
         """Load the outcomes of the search that is being resumed, and return the number of its last attempt.
 
         Raises UsageError if the directory contains a different search.
         """
-        before, ended = read_search(self._like.out)
+        before, ended = read_shrink_log(self._template.out)
         if before != started:
             raise UsageError(
-                f"{self._like.out} contains a different search (scenario {before.scenario}, objective {before.objective}, "
+                f"{self._template.out} contains a different search (scenario {before.scenario}, objective {before.objective}, "
                 f"seed {before.seed})",
                 hint="choose another directory with --out",
             )
         for line in ended:
-            self._known.setdefault((line.form, line.purpose), deque()).append(line.failed)
-        numbers = [int(path.name) for path in (self._like.out / TRIES).glob("*") if path.name.isdecimal()]
+            self._logged_outcomes.setdefault((line.form, line.purpose), deque()).append(line.failed)
+        numbers = [int(path.name) for path in (self._template.out / TRIES).glob("*") if path.name.isdecimal()]
         return max(numbers, default=0)
 
     def search(self, scenario: Scenario) -> bool:
         """Return whether one search run of the scenario fails the objective. Raises Stopped if the budget is used up."""
-        return self._outcome(scenario, "search")
+        return self._replay_or_run(scenario, "search")
 
     def confirm(self, scenario: Scenario) -> bool:
         """Return whether one confirmation run of the scenario fails the objective. The budget does not apply."""
-        return self._outcome(scenario, "confirm")
+        return self._replay_or_run(scenario, "confirm")
 
     def close(self) -> None:
         self._lines.close()
 
-    def _outcome(self, scenario: Scenario, purpose: Purpose) -> bool:
+    def _replay_or_run(self, scenario: Scenario, purpose: Purpose) -> bool:
         """Return whether the scenario fails, using a logged outcome if one is left and a new run otherwise."""
-        form = hashlib.sha256(encode(scenario)).hexdigest()[:16]
-        if known := self._known.get((form, purpose)):
+        digest = hashlib.sha256(encode(scenario)).hexdigest()[:16]
+        if known := self._logged_outcomes.get((digest, purpose)):
             failed = known.popleft()
         else:
             if purpose == "search":
-                self._refuse_over_budget()
-            failed = self._run(scenario, form, purpose)
+                self._check_budget()
+            failed = self._run(scenario, digest, purpose)
         self.made += 1
         self.failed += failed
         return failed
 
-    def _refuse_over_budget(self) -> None:
+    def _check_budget(self) -> None:
         """Raise Stopped if the run limit or the time limit has been reached."""
         if self._most is not None and self.made >= self._most:
             raise Stopped(f"the budget of {self._most} runs is used up", over=False)
-        if self._until is not None and self._clock.monotonic_ns() >= self._until:
+        if self._deadline_ns is not None and self._clock.monotonic_ns() >= self._deadline_ns:
             raise Stopped("the time budget is used up", over=False)
 
-    def _run(self, scenario: Scenario, form: str, purpose: Purpose) -> bool:
+    def _run(self, scenario: Scenario, digest: str, purpose: Purpose) -> bool:
         """Run the scenario once, log the attempt, and return whether the objective failed.
 
         Raises Stopped if the log cannot be written or the invocation ended early, or if the scenario cannot run and no run has
@@ -158,28 +165,28 @@ class Attempts:
         """
         self._number += 1
         relative = f"{TRIES}/{self._number:04d}"
-        out = self._like.out / relative
+        out = self._template.out / relative
         try:
-            said = run_campaign(replace(self._like, out=out, scenarios=(scenario,), once=True), self._clock)
-            failed = self._failed(said)
-            line = AttemptEnded(form=form, purpose=purpose, folder=relative, verdict=said.verdict, failed=failed)
+            verdict = run_campaign(replace(self._template, out=out, scenarios=(scenario,), once=True), self._clock)
+            failed = self._objective_failed(verdict)
+            line = AttemptEnded(form=digest, purpose=purpose, folder=relative, verdict=verdict.verdict, failed=failed)
             self._lines.append(encode(line))
         except JournalUnwritable as error:
             raise Stopped(error.message, over=True) from error
-        reason = _ended_early(out)
-        self.dirty = said.environment == "dirty" and bool(reason)  # otherwise the run tore it down
+        reason = _read_stop_reason(out)
+        self.dirty = verdict.environment == "dirty" and bool(reason)  # otherwise the run tore it down
         if reason:
             raise Stopped(reason, over=True)
-        if not self.failed and said.runs[0].verdict == "not-run":
-            raise Stopped(said.runs[0].findings[0].sentence, over=True)
+        if not self.failed and verdict.runs[0].verdict == "not-run":
+            raise Stopped(verdict.runs[0].findings[0].sentence, over=True)
         return failed
 
-    def _failed(self, said: InvocationVerdict) -> bool:
+    def _objective_failed(self, verdict: InvocationVerdict) -> bool:
         """Return whether the invocation's only run failed the objective that is being searched for."""
-        return bool(said.runs) and objective_verdicts(said.runs[0]).get(self._objective) == "fail"
+        return bool(verdict.runs) and objective_verdicts(verdict.runs[0]).get(self._objective) == "fail"
 
 
-def _ended_early(out: Path) -> str:
+def _read_stop_reason(out: Path) -> str:
     """Return why the invocation in ``out`` ended early, or an empty string if it finished normally."""
-    last = read_log(out)[-1]
+    last = read_invocation_log(out)[-1]
     return last.reason if isinstance(last, InvocationEnded) else "the invocation did not finish"

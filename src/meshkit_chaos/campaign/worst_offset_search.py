@@ -15,14 +15,14 @@ from meshkit_chaos.judge.verdict import Finding, Verdict
 from meshkit_chaos.plan import seeded_injection_offset
 from meshkit_chaos.slo import Duration
 
-_EVENLY: Final = 0.5
+_EXPLORATION_SHARE: Final = 0.5
 """The share of the budget that is spent on covering the window evenly."""
-_NARROW: Final = 64
+_RESOLUTION: Final = 64
 """A gap of at most the window divided by this is not halved, because readiness times vary by as much."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Search:
+class WorstOffsetSearch:
     """A search for the injection offset with the worst result.
 
     It makes at most ``runs`` runs, and starts none after ``time_budget``. ``seed`` determines the first of the evenly spread
@@ -31,32 +31,32 @@ class Search:
 
     seed: int
     runs: int
-    lasting: Duration | None = None
+    time_budget: Duration | None = None
 
-    def next_moment(self, window: Duration, done: Sequence[Verdict], *, taken: int) -> Duration | None:
+    def next_offset(self, window: Duration, verdicts: Sequence[Verdict], *, elapsed_ns: int) -> Duration | None:
         """Return the injection offset of the next run, given the verdicts so far, or None if the budget is used up."""
-        spent = max(len(done) / self.runs, taken / self.lasting.ns if self.lasting else 0)
+        spent = max(len(verdicts) / self.runs, elapsed_ns / self.time_budget.ns if self.time_budget else 0)
         if spent >= 1:
             return None
-        worst = worst_strike(done)
-        if spent < _EVENLY or worst is None:
-            return seeded_injection_offset(window, seed=self.seed + len(done))
-        return _beside(worst[0].moment or 0, [one.moment or 0 for one in done], window)
+        worst = find_worst_run(verdicts)
+        if spent < _EXPLORATION_SHARE or worst is None:
+            return seeded_injection_offset(window, seed=self.seed + len(verdicts))
+        return _refine_offset(worst[0].moment or 0, [verdict.moment or 0 for verdict in verdicts], window)
 
 
-def _beside(worst: int, struck: Iterable[int], window: Duration) -> Duration:
+def _refine_offset(worst: int, tried: Iterable[int], window: Duration) -> Duration:
     """Return the middle of the wider gap between the worst offset and its tried neighbours, all given in ns.
 
     If both gaps are already narrow, return the worst offset itself.
     """
-    moments = list(struck)
-    before = max((one for one in moments if one < worst), default=0)
-    behind = min((one for one in moments if one > worst), default=window.ns)
-    start, end = max((before, worst), (worst, behind), key=lambda gap: gap[1] - gap[0])
-    return Duration(worst if (end - start) * _NARROW <= window.ns else (start + end) // 2 // 10**6 * 10**6)
+    offsets = list(tried)
+    before = max((offset for offset in offsets if offset < worst), default=0)
+    after = min((offset for offset in offsets if offset > worst), default=window.ns)
+    start, end = max((before, worst), (worst, after), key=lambda gap: gap[1] - gap[0])
+    return Duration(worst if (end - start) * _RESOLUTION <= window.ns else (start + end) // 2 // 10**6 * 10**6)
 
 
-def worst_strike(verdicts: Iterable[Verdict]) -> tuple[Verdict, Finding] | None:
+def find_worst_run(verdicts: Iterable[Verdict]) -> tuple[Verdict, Finding] | None:
     """Return the verdict and the finding with the worst result for an objective, or None if none was measured.
 
     Invalid runs and runs that did not start are ignored.
@@ -66,12 +66,12 @@ def worst_strike(verdicts: Iterable[Verdict]) -> tuple[Verdict, Finding] | None:
         for verdict in verdicts
         if verdict.verdict not in ("invalid", "not-run")
         for finding in verdict.findings
-        if not finding.informational and _was_seen(finding)
+        if not finding.informational and _has_measurement(finding)
     ]
-    return max(found, key=lambda one: _badness(one[1]), default=None)
+    return max(found, key=lambda one: _severity_key(one[1]), default=None)
 
 
-def _was_seen(finding: Finding) -> bool:
+def _has_measurement(finding: Finding) -> bool:
     """Return whether a finding has a measured time or share that can be ranked.
 
     A time without an upper bound counts only if it failed. Otherwise it shows only that the end was not observed.
@@ -81,7 +81,7 @@ def _was_seen(finding: Finding) -> bool:
     return finding.measured.hi is not None or finding.verdict == "fail"
 
 
-def _badness(finding: Finding) -> tuple[bool, bool, float, int]:
+def _severity_key(finding: Finding) -> tuple[bool, bool, float, int]:
     """Return a sort key that ranks failures highest, then unbounded times, then the share of the limit used."""
     failed = finding.verdict == "fail"
     if (time := finding.measured) is not None:

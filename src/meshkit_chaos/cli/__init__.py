@@ -6,7 +6,7 @@ import gc
 import sys
 
 
-def collect_rarely() -> None:
+def reduce_gc_frequency() -> None:
     """Make the cyclic garbage collector run less often, because commands build large, long-lived object trees.
 
     With Python's default thresholds, garbage collection took a third of the time needed to lint a large file.
@@ -21,7 +21,7 @@ def main() -> None:
 
         sys.stdout.write(f"meshkit-chaos {__version__}\n")
         sys.exit(0)
-    collect_rarely()
+    reduce_gc_frequency()
     from meshkit_chaos.cli.app import run  # noqa: PLC0415  # start-up time
 
     code = run(sys.argv[1:])

@@ -13,7 +13,7 @@ from typing import Final
 
 import click
 
-from meshkit_chaos.cli.ci_log_sanitizer import guarded
+from meshkit_chaos.cli.ci_log_sanitizer import sanitized_output
 from meshkit_chaos.cli.command_group import CommandGroup
 from meshkit_chaos.cli.verbosity import add_verbosity_options, logging_to_stderr
 from meshkit_chaos.errors import ChaosError, DocumentError
@@ -67,7 +67,7 @@ _COMMANDS: Final = {name: entry for group in _GROUPS.values() for name, entry in
 DIRTY, USAGE, INTERNAL = 3, 4, 5
 
 
-class _Lazy(CommandGroup):
+class _LazyGroup(CommandGroup):
     """The root command group, which imports a command's module only when that command is requested."""
 
     def list_commands(self, ctx: click.Context) -> list[str]:
@@ -94,7 +94,7 @@ class _Lazy(CommandGroup):
 
 
 @click.group(
-    cls=_Lazy,
+    cls=_LazyGroup,
     context_settings={"help_option_names": ["-h", "--help"]},
     epilog="Exit codes: 0 pass, 1 fail, 2 inconclusive, invalid or not run, 3 environment left dirty, 4 wrong command line "
     "or file, 5 internal error.",
@@ -112,14 +112,14 @@ add_verbosity_options(cli, hidden=False)
 
 def run(arguments: Sequence[str]) -> int:
     """Run one command line and return its exit code. Only internal errors print a traceback."""
-    with guarded(), logging_to_stderr(), tracking_exit_status() as status:
-        code, broke = _run(arguments)
-        if broke and code != DIRTY and status.results is not None and _left_dirty(status.results):
+    with sanitized_output(), logging_to_stderr(), tracking_exit_status() as status:
+        code, raised = _dispatch(arguments)
+        if raised and code != DIRTY and status.results is not None and _report_dirty_runs(status.results):
             return DIRTY
     return INTERNAL if status.internal_error and code != DIRTY else code
 
 
-def _run(arguments: Sequence[str]) -> tuple[int, bool]:
+def _dispatch(arguments: Sequence[str]) -> tuple[int, bool]:
     """Run the command and log any error. Return the exit code, and whether the command ended with an exception."""
     try:
         result = cli.main(args=list(arguments), prog_name="meshkit-chaos", standalone_mode=False)
@@ -130,54 +130,54 @@ def _run(arguments: Sequence[str]) -> tuple[int, bool]:
         logger.error("interrupted")
         return 2, True
     except ChaosError as error:
-        _show(error)
+        _log_error(error)
         if "--format=json" in arguments or ("--format", "json") in pairwise(arguments):
-            logger.error(_as_json(error))
+            logger.error(_format_error_json(error))
         return error.exit_code, True
     except BrokenPipeError:
         os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
         return INTERNAL, True
     except OSError as error:
-        return _refused_by_the_system(error), True
+        return _report_os_error(error), True
     except Exception as error:  # noqa: BLE001  # anything else is an internal error, which has its own exit code
         log_internal_error(error)
         return INTERNAL, True
     return result if isinstance(result, int) else 0, False
 
 
-def _refused_by_the_system(error: OSError) -> int:
+def _report_os_error(error: OSError) -> int:
     """Log an operating system error and return the exit code. An error that the user cannot fix counts as internal."""
-    from meshkit_chaos.cli.os_errors import as_operators  # noqa: PLC0415  # only needed after an error
+    from meshkit_chaos.cli.os_errors import convert_os_error  # noqa: PLC0415  # only needed after an error
 
-    told = as_operators(error)
-    if told is None:
+    user_error = convert_os_error(error)
+    if user_error is None:
         log_internal_error(error)
         return INTERNAL
-    _show(told)
+    _log_error(user_error)
     if os.environ.get(TRACEBACK_VARIABLE):
         logger.error(traceback.format_exc())
-    return told.exit_code
+    return user_error.exit_code
 
 
-def _left_dirty(out: Path) -> bool:
+def _report_dirty_runs(out: Path) -> bool:
     """Log each run in ``out`` that left its environment dirty, and return whether there is such a run.
 
     Only the journals are read, because any other part of the results may have caused the error.
     """
-    from meshkit_chaos.campaign.results import left_dirty, torn_down  # noqa: PLC0415  # only needed after an error
+    from meshkit_chaos.campaign.results import find_dirty_runs, is_torn_down  # noqa: PLC0415  # only needed after an error
 
-    runs = left_dirty(out)
+    runs = find_dirty_runs(out)
     for folder in runs:
-        cure = (
+        advice = (
             "the environment has since been torn down, so there is nothing to recover"
-            if torn_down(folder)
+            if is_torn_down(folder)
             else f"hint: meshkit-chaos recover {out}"
         )
-        logger.error(f"the run in {folder} left its environment dirty; {cure}")
+        logger.error(f"the run in {folder} left its environment dirty; {advice}")
     return bool(runs)
 
 
-def _show(error: ChaosError) -> None:
+def _log_error(error: ChaosError) -> None:
     """Log the error's message and hint."""
     if isinstance(error, DocumentError):
         logger.error(error.message)
@@ -187,7 +187,7 @@ def _show(error: ChaosError) -> None:
         logger.error(f"hint: {error.hint}")
 
 
-def _as_json(error: ChaosError) -> str:
+def _format_error_json(error: ChaosError) -> str:
     """Format the error as one line of JSON. It goes to stderr, because scripts take any output on stdout for a result."""
     import json  # noqa: PLC0415  # start-up time
 

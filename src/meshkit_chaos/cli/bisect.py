@@ -11,14 +11,25 @@ from meshkit_chaos.bisect.bisect_run import PAGE, BisectOptions, find_failed_nig
 from meshkit_chaos.bisect.commit_runs import CommitOptions
 from meshkit_chaos.bisect.search_report import format_bisect_text
 from meshkit_chaos.cli.history_options import HISTORY
-from meshkit_chaos.cli.options import ALLOW, ENVIRONMENT_FILE, FILE, FORMAT, OUT, SOURCE, VARS, json_text, pairs, window
+from meshkit_chaos.cli.options import (
+    ALLOW,
+    ENVIRONMENT_FILE,
+    FILE,
+    FORMAT,
+    OUT,
+    SOURCE,
+    VARS,
+    format_json,
+    parse_key_values,
+    parse_nonnegative_duration,
+)
 from meshkit_chaos.errors import UsageError
-from meshkit_chaos.history.project_history import PLACE
+from meshkit_chaos.history.project_history import DEFAULT_HISTORY
 from meshkit_chaos.json_codec import to_plain_data
 from meshkit_chaos.logs import logger
 from meshkit_chaos.slo import Ratio
 
-_NO_ANSWER: Final = 2
+_EXIT_UNFINISHED: Final = 2
 
 
 @click.command(
@@ -129,23 +140,28 @@ def bisect_command(
     Exits with code 0 if the commit was found or there is nothing to search, and with code 2 if the search is not finished.
     """
     options = CommitOptions(
-        file=file, environment=environment, source=source, given=pairs(given, option="--var"), out=out, allow=allow
+        file=file,
+        environment=environment,
+        source=source,
+        variables=parse_key_values(given, option="--var"),
+        out=out,
+        allow_commands=allow,
     )
     asked = BisectOptions(
         name=name,
         good=good,
         bad=bad,
         objective=objective,
-        limit=None if limit is None else window(limit, option="--limit"),
+        limit=None if limit is None else parse_nonnegative_duration(limit, option="--limit"),
         seed=seed,
-        moment=None if moment is None else window(moment, option="--moment"),
-        spread=window(spread, option="--spread"),
-        certainty=_certainty(certainty),
+        moment=None if moment is None else parse_nonnegative_duration(moment, option="--moment"),
+        spread=parse_nonnegative_duration(spread, option="--spread"),
+        certainty=_parse_certainty(certainty),
         runs=runs,
-        lasting=None if lasting is None else window(lasting, option="--for"),
+        time_budget=None if lasting is None else parse_nonnegative_duration(lasting, option="--for"),
         share=share,
     )
-    has_history = history != PLACE or Path(PLACE).exists()
+    has_history = history != DEFAULT_HISTORY or Path(DEFAULT_HISTORY).exists()
     if good is None and not has_history:
         raise UsageError(
             "bisect needs a commit on which the scenario passes",
@@ -161,12 +177,12 @@ def bisect_command(
         return 0
     result = run_bisect(options, asked, night)
     click.echo(
-        json_text(to_plain_data(result)) if form == "json" else f"\n{format_bisect_text(result)}\nAll runs: {out / PAGE}"
+        format_json(to_plain_data(result)) if form == "json" else f"\n{format_bisect_text(result)}\nAll runs: {out / PAGE}"
     )
-    return 0 if result.is_conclusive else _NO_ANSWER
+    return 0 if result.is_conclusive else _EXIT_UNFINISHED
 
 
-def _certainty(text: str) -> float:
+def _parse_certainty(text: str) -> float:
     """Parse ``--certainty`` into a probability. Raises UsageError unless it is between 50% and 99.9%."""
     try:
         share = float(Ratio.parse(text).value)

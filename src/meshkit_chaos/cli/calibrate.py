@@ -10,7 +10,17 @@ import msgspec
 from meshkit_chaos.calibration.outage_scenarios import OUTAGES, Outage
 from meshkit_chaos.calibration.text_report import format_calibration
 from meshkit_chaos.cli.history_options import HISTORY
-from meshkit_chaos.cli.options import ALLOW, BUILT, ENVIRONMENT, FILE, FORMAT, VARS, duration, json_text, pairs
+from meshkit_chaos.cli.options import (
+    ALLOW,
+    BUILT,
+    ENVIRONMENT,
+    FILE,
+    FORMAT,
+    VARS,
+    format_json,
+    parse_duration_option,
+    parse_key_values,
+)
 from meshkit_chaos.errors import UsageError
 from meshkit_chaos.execution.calibration_run import run_calibration
 from meshkit_chaos.execution.invocation import TargetOptions
@@ -64,22 +74,22 @@ def calibrate_command(
     Exit codes: 0 every indicator detected the outages, 1 an indicator stayed good, was never good or had no data, 2 an outage
     could not be run or observed, 3 the environment was left dirty, 4 the command line or a file is wrong.
     """
-    variables = pairs(given, option="--var")
+    variables = parse_key_values(given, option="--var")
     target = TargetOptions(
         file=file, environment=environment, variables=variables, allow_commands=allow, built=built, history=history
     )
-    result, folder = run_calibration(target, only=only, hold=_hold(hold), out=out, allow_outage=allow_outage)
+    result, folder = run_calibration(target, only=only, hold=_parse_hold(hold), out=out, allow_outage=allow_outage)
     if form == "json":
-        click.echo(redact(json_text(msgspec.to_builtins(result))))
+        click.echo(redact(format_json(msgspec.to_builtins(result))))
     else:
         logger.info("")
         click.echo(redact(format_calibration(result, recover=f"meshkit-chaos recover {folder}")), nl=False)
     return result.exit_code
 
 
-def _hold(text: str | None) -> Duration | None:
+def _parse_hold(text: str | None) -> Duration | None:
     """Parse ``--hold``, the length of the outage, if it was given. Raises UsageError unless it is above zero."""
-    hold = None if text is None else duration(text, option="--hold")
+    hold = None if text is None else parse_duration_option(text, option="--hold")
     if hold is not None and hold <= Duration(0):
         raise UsageError(f"--hold is {text}; expected a duration above zero", hint="for example, --hold 10s")
     return hold

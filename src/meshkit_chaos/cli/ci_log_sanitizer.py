@@ -19,34 +19,34 @@ from typing import IO, Any, Final, TextIO
 import click
 
 # Both agents use .NET's default string comparison, which ignores zero-width characters.
-_NOTHING: Final = (
+_ZERO_WIDTH: Final = (
     "[\\x00-\\x08\\x0e-\\x1f\\x7f-\\x84\\x86-\\x9f\\xad\\u200b-\\u200f\\u202a-\\u202e\\u2060-\\u206f\\ufe00-\\ufe0f\\ufeff]*"
 )
-_MARK: Final = rf"#(?={_NOTHING}#{_NOTHING}(?:[vV]{_NOTHING}[sS]{_NOTHING}[oO]{_NOTHING})?\[)"
-_FIRST_ON_A_LINE: Final = (
-    rf"((?:\A|(?<=[\r\n]))(?:{_NOTHING}[^\S\r\n])*{_NOTHING}:)"
-    rf"(?={_NOTHING}:{_NOTHING}[a-zA-Z][a-zA-Z-]*(?: [^\r\n]*?)?:{_NOTHING}:)"
+_HASH_COMMAND: Final = rf"#(?={_ZERO_WIDTH}#{_ZERO_WIDTH}(?:[vV]{_ZERO_WIDTH}[sS]{_ZERO_WIDTH}[oO]{_ZERO_WIDTH})?\[)"
+_COLON_COMMAND: Final = (
+    rf"((?:\A|(?<=[\r\n]))(?:{_ZERO_WIDTH}[^\S\r\n])*{_ZERO_WIDTH}:)"
+    rf"(?={_ZERO_WIDTH}:{_ZERO_WIDTH}[a-zA-Z][a-zA-Z-]*(?: [^\r\n]*?)?:{_ZERO_WIDTH}:)"
 )
 """The patterns are compiled on first use, because few texts need them and start-up time matters."""
 
 
-def harmless(text: str) -> str:
+def escape_ci_commands(text: str) -> str:
     """Return the text with a space inserted into every marker that a CI agent would execute as a command."""
-    text = re.sub(_MARK, "# ", text) if _may_hold_a_mark(text) else text
-    return re.sub(_FIRST_ON_A_LINE, r"\1 ", text) if text.count(":") > 3 else text
+    text = re.sub(_HASH_COMMAND, "# ", text) if _may_contain_hash_command(text) else text
+    return re.sub(_COLON_COMMAND, r"\1 ", text) if text.count(":") > 3 else text
 
 
-def harmless_json(text: str) -> str:
+def escape_ci_commands_in_json(text: str) -> str:
     """Return equivalent JSON in which ``##[`` and ``##vso[`` markers are hidden from CI agents by Unicode escapes."""
-    return re.sub(_MARK, r"\\u0023", text) if _may_hold_a_mark(text) else text
+    return re.sub(_HASH_COMMAND, r"\\u0023", text) if _may_contain_hash_command(text) else text
 
 
-def _may_hold_a_mark(text: str) -> bool:
+def _may_contain_hash_command(text: str) -> bool:
     """Return whether the text could contain a ``##[`` or ``##vso[`` CI command. This is a cheap pre-check."""
     return "[" in text and text.count("#") > 1
 
 
-class _Guarded:
+class _SanitizedTextStream:
     """A text stream wrapper that escapes CI commands in all output. Bytes written to its buffer must be JSON."""
 
     def __init__(self, stream: TextIO) -> None:
@@ -54,7 +54,7 @@ class _Guarded:
 
     def write(self, text: str) -> int:
         """Write the text with its CI commands escaped, and return the length of the original text."""
-        self.beneath.write(harmless(text))
+        self.beneath.write(escape_ci_commands(text))
         return len(text)
 
     def writelines(self, lines: Iterator[str]) -> None:
@@ -62,52 +62,54 @@ class _Guarded:
             self.write(line)
 
     @property
-    def buffer(self) -> _GuardedBytes:
+    def buffer(self) -> _SanitizedJsonStream:
         """The underlying binary stream, wrapped so that CI commands in JSON output are escaped."""
-        return _GuardedBytes(self.beneath.buffer)
+        return _SanitizedJsonStream(self.beneath.buffer)
 
     def __getattr__(self, name: str) -> Any:
         return getattr(self.beneath, name)
 
 
-class _GuardedBytes:
+class _SanitizedJsonStream:
     """A binary stream wrapper that escapes CI commands in the JSON that is written to it."""
 
     def __init__(self, stream: IO[bytes]) -> None:
-        self._beneath = stream
+        self._stream = stream
 
     def write(self, data: bytes) -> int:
         """Write the JSON bytes with their CI commands escaped, and return the length of the original data."""
-        self._beneath.write(harmless_json(data.decode("utf-8", "surrogateescape")).encode("utf-8", "surrogateescape"))
+        self._stream.write(
+            escape_ci_commands_in_json(data.decode("utf-8", "surrogateescape")).encode("utf-8", "surrogateescape")
+        )
         return len(data)
 
     def __getattr__(self, name: str) -> Any:
-        return getattr(self._beneath, name)
+        return getattr(self._stream, name)
 
 
 @contextlib.contextmanager
-def guarded() -> Iterator[None]:
+def sanitized_output() -> Iterator[None]:
     """Escape CI commands in everything written to stdout and stderr inside the block. A missing stream is skipped."""
-    with contextlib.ExitStack() as both:
+    with contextlib.ExitStack() as stack:
         if sys.stdout is not None:
-            both.enter_context(contextlib.redirect_stdout(_guard(sys.stdout)))
+            stack.enter_context(contextlib.redirect_stdout(_wrap_stream(sys.stdout)))
         if sys.stderr is not None:
-            both.enter_context(contextlib.redirect_stderr(_guard(sys.stderr)))
+            stack.enter_context(contextlib.redirect_stderr(_wrap_stream(sys.stderr)))
         yield
 
 
-def _guard(stream: TextIO) -> Any:
+def _wrap_stream(stream: TextIO) -> Any:
     """Wrap a text stream so that CI commands are escaped. An ASCII stream is switched to UTF-8 first."""
     if isinstance(stream, io.TextIOWrapper) and codecs.lookup(stream.encoding).name == "ascii":
         stream.reconfigure(encoding="utf-8", errors="replace")  # otherwise click does this itself, and bypasses the wrapper
-    return _Guarded(stream)
+    return _SanitizedTextStream(stream)
 
 
-def print_commands(lines: str) -> None:
+def print_ci_commands(lines: str) -> None:
     """Print each line as one command for the CI agent, escaping any further command inside the line."""
-    print_exactly("".join(line[:2] + re.sub(_MARK, "# ", line[2:]) for line in lines.splitlines(keepends=True)))
+    print_unescaped("".join(line[:2] + re.sub(_HASH_COMMAND, "# ", line[2:]) for line in lines.splitlines(keepends=True)))
 
 
-def print_exactly(data: str | bytes) -> None:
+def print_unescaped(data: str | bytes) -> None:
     """Print data to stdout without escaping CI commands, for output that must be exact, such as bytes to be signed."""
     click.echo(data, nl=False, file=getattr(sys.stdout, "beneath", None))

@@ -8,7 +8,7 @@ import click
 
 from meshkit_chaos.cli.verbosity import add_verbosity_options
 
-_WHOLE: Final = 1000  # characters; click's default is 45
+_SUMMARY_LIMIT: Final = 1000  # characters; click's default is 45
 
 
 class CommandGroup(click.Group):
@@ -18,7 +18,7 @@ class CommandGroup(click.Group):
         """Write the help's list of commands, without truncating their summaries."""
         commands = ((name, self.get_command(ctx, name)) for name in self.list_commands(ctx))
         with formatter.section("Commands"):
-            formatter.write_dl([(name, one.get_short_help_str(_WHOLE)) for name, one in commands if one is not None])
+            formatter.write_dl([(name, one.get_short_help_str(_SUMMARY_LIMIT)) for name, one in commands if one is not None])
 
     def resolve_command(self, ctx: click.Context, args: list[str]) -> tuple[str | None, click.Command | None, list[str]]:
         """Resolve a subcommand and add the verbosity options to it. For an unknown name, fail with a suggestion."""

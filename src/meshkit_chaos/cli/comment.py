@@ -18,7 +18,7 @@ from meshkit_chaos.bisect.result_files import BisectResult, CompareResult, parse
 from meshkit_chaos.bisect.ticket_comment import comment_on_ticket, find_failure_reports
 from meshkit_chaos.cli.history_options import HISTORY
 from meshkit_chaos.cli.notify_options import ROUTES_OPTION
-from meshkit_chaos.cli.options import FORMAT, json_text
+from meshkit_chaos.cli.options import FORMAT, format_json
 from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.errors import CannotRun, UsageError
 from meshkit_chaos.history.project_history import open_history
@@ -57,36 +57,36 @@ def comment_command(file: Path, routes: Path, history: str, link: str, head: str
     """
     result = parse_result_file(read_document(file), path=str(file))
     if isinstance(result, BisectResult):
-        posted = list(_to_tickets(result, routes=routes, history=history, link=link))
+        posted = list(_comment_on_tickets(result, routes=routes, history=history, link=link))
         reason = f"{result.scenario} has no open ticket"
     elif head is None:
         raise UsageError(
             "cannot determine which pull request to comment on", hint="pass the pull request's head commit with --head"
         )
     else:
-        posted = list(_to_pull_request(result, head=head, author=author))
+        posted = list(_comment_on_pull_request(result, head=head, author=author))
         reason = f"no open pull request has the head commit {head}"
     if form == "json":
-        click.echo(json_text([{"did": did, "url": url} for did, url in posted]))
+        click.echo(format_json([{"did": did, "url": url} for did, url in posted]))
     else:
         words = {"said already": "already posted", "renewed": "updated"}
         logger.info("\n".join(f"{words.get(did, did)}: {url}" for did, url in posted) or f"no comment was posted: {reason}")
     return 0
 
 
-def _to_tickets(result: BisectResult, *, routes: Path, history: str, link: str) -> Iterator[tuple[str, str]]:
+def _comment_on_tickets(result: BisectResult, *, routes: Path, history: str, link: str) -> Iterator[tuple[str, str]]:
     """Post a bisect result on the matching ticket in each issue tracker, and yield each action taken and its URL.
 
     Raises CannotRun if a tracker fails.
     """
     from meshkit_chaos.notify.outbox import load_deliveries  # noqa: PLC0415  # SQLAlchemy is slow to import
 
-    ways = read_routes(routes)
-    with open_history(history) as opened, opened.database.reading() as connection:
+    routes_file = read_routes(routes)
+    with open_history(history) as store, store.database.reading() as connection:
         sent = load_deliveries(connection)
-    for channel in (one.id for one in ways.routing.channels if one.keeps_tickets):
+    for channel in (one.id for one in routes_file.routing.channels if one.keeps_tickets):
         for report in find_failure_reports(result, sent, channel=channel):
-            with closing(open_channel(ways, channel)) as sender:
+            with closing(open_channel(routes_file, channel)) as sender:
                 assert isinstance(sender, TicketSender)
                 try:
                     yield from comment_on_ticket(sender.tracker, report, result, link=link)
@@ -94,7 +94,7 @@ def _to_tickets(result: BisectResult, *, routes: Path, history: str, link: str) 
                     raise CannotRun(f"could not post to {channel}: {stopped}", hint="it is safe to retry") from stopped
 
 
-def _to_pull_request(result: CompareResult, *, head: str, author: str) -> Iterator[tuple[str, str]]:
+def _comment_on_pull_request(result: CompareResult, *, head: str, author: str) -> Iterator[tuple[str, str]]:
     """Post a comparison on the GitHub pull request with the head commit ``head``, and yield each action and its URL.
 
     Raises CannotRun if GITHUB_API_URL or GITHUB_REPOSITORY is not set.

@@ -21,11 +21,11 @@ from meshkit_chaos.cli.options import (
     SOURCE,
     TAGS,
     VARS,
-    json_text,
-    pairs,
-    window,
+    format_json,
+    parse_key_values,
+    parse_nonnegative_duration,
 )
-from meshkit_chaos.execution.invocation import chosen_seed
+from meshkit_chaos.execution.invocation import choose_seed
 from meshkit_chaos.input_files import MODULES
 from meshkit_chaos.json_codec import to_plain_data
 
@@ -101,18 +101,23 @@ def compare_command(
     comparison is inconclusive. Two equal builds are reported as different in at most 5 % of comparisons.
     """
     options = CommitOptions(
-        file=file, environment=environment, source=source, given=pairs(given, option="--var"), out=out, allow=allow
+        file=file,
+        environment=environment,
+        source=source,
+        variables=parse_key_values(given, option="--var"),
+        out=out,
+        allow_commands=allow,
     )
     repository = options.repository()
     turns = CompareOptions(
         base=repository.commit(base),
         head=repository.commit(head),
         runs=runs,
-        lasting=None if lasting is None else window(lasting, option="--for"),
-        seed=chosen_seed(seed, None),
-        moment=None if moment is None else window(moment, option="--moment"),
-        spread=window(spread, option="--spread"),
+        time_budget=None if lasting is None else parse_nonnegative_duration(lasting, option="--for"),
+        seed=choose_seed(seed, None),
+        moment=None if moment is None else parse_nonnegative_duration(moment, option="--moment"),
+        spread=parse_nonnegative_duration(spread, option="--spread"),
     )
     result = run_comparison(options, turns, files_from=documents_of or head, selection=selection, tags=tags, changed=changed)
-    click.echo(json_text(to_plain_data(result)) if form == "json" else f"\n{format_comparison_text(result)}")
+    click.echo(format_json(to_plain_data(result)) if form == "json" else f"\n{format_comparison_text(result)}")
     return _EXIT_CODES[result.verdict]

@@ -12,11 +12,11 @@ import click
 
 from meshkit_chaos.cli.command_group import CommandGroup
 from meshkit_chaos.cli.gate_options import LOG, POLICY_REF, SIGNERS
-from meshkit_chaos.cli.history_options import placed
-from meshkit_chaos.cli.options import FORMAT, json_text
-from meshkit_chaos.dashboard.source_factory import sources
+from meshkit_chaos.cli.history_options import add_history_options
+from meshkit_chaos.cli.options import FORMAT, format_json
+from meshkit_chaos.dashboard.source_factory import build_sources
 from meshkit_chaos.errors import UsageError
-from meshkit_chaos.history.project_history import open_history, open_project
+from meshkit_chaos.history.project_history import open_history, open_project_history
 from meshkit_chaos.logs import logger
 from meshkit_chaos.text_formatting import format_count
 
@@ -36,7 +36,7 @@ _OVERRIDES_REF = click.option(
     help="Read the overrides from this git ref, normally the protected branch. Without this option, overrides are shown but "
     "not applied.",
 )
-_COMPARE = click.option(
+_COMPARE_URL = click.option(
     "--compare-url",
     "compare",
     default="",
@@ -50,7 +50,7 @@ _PROJECT = click.option(
     show_default=True,
     help="The project name. If the history contains a project of this name, the dashboard shows that project.",
 )
-_MANY = 500
+_PAGES_PER_PROGRESS_MESSAGE = 500
 
 
 @click.group("dashboard", cls=CommandGroup, epilog="Example: meshkit-chaos dashboard export site && xdg-open site/index.html")
@@ -60,14 +60,14 @@ def dashboard_command() -> None:
 
 @dashboard_command.command("export", epilog="Example: meshkit-chaos dashboard export site --policy chaos-gate.yaml")
 @click.argument("folder", metavar="DIR", type=click.Path(path_type=Path))
-@placed
+@add_history_options
 @_POLICY
 @POLICY_REF
 @_OVERRIDES
 @_OVERRIDES_REF
 @SIGNERS
 @LOG
-@_COMPARE
+@_COMPARE_URL
 @_PROJECT
 @click.option(
     "--drawn",
@@ -87,33 +87,33 @@ def export_command(folder: Path, history: str, artifacts: str | None, drawn: int
     from meshkit_chaos.dashboard.site import Site  # noqa: PLC0415  # start-up time
     from meshkit_chaos.dashboard.static_export import collect_evidence_files, export_site  # noqa: PLC0415  # start-up time
 
-    def progress(count: int) -> None:
+    def log_progress(count: int) -> None:
         """Log the number of pages written, at regular intervals."""
-        if count % _MANY == 0:
+        if count % _PAGES_PER_PROGRESS_MESSAGE == 0:
             logger.info(f"{count} pages written")
 
-    with open_project(history, artifacts=artifacts, name=shown["project"]) as opened:
-        made_of = sources(opened, files=files, **shown)
+    with open_project_history(history, artifacts=artifacts, name=shown["project"]) as opened:
+        made_of = build_sources(opened, files=files, **shown)
         get = partial(load_download, opened.database, opened.store)
         beside = collect_evidence_files(made_of.reader, get, max_runs=drawn) if files else ()
         more: Iterable[tuple[str, str | bytes]] = chain(StatusFeeds(made_of).render_all_badges(), beside)
-        pages = export_site(Site(made_of), folder, progress=progress, max_charts=drawn, extra_files=more)
+        pages = export_site(Site(made_of), folder, progress=log_progress, max_charts=drawn, extra_files=more)
     if form == "json":
-        click.echo(json_text({"folder": str(folder), "pages": pages}))
+        click.echo(format_json({"folder": str(folder), "pages": pages}))
     else:
         click.echo(f"{format_count(pages, 'page')} written; open {folder / 'index.html'}")
     return 0
 
 
 @dashboard_command.command("serve", epilog="Example: meshkit-chaos dashboard serve --port 8080 --runs chaos-results")
-@placed
+@add_history_options
 @_POLICY
 @POLICY_REF
 @_OVERRIDES
 @_OVERRIDES_REF
 @SIGNERS
 @LOG
-@_COMPARE
+@_COMPARE_URL
 @_PROJECT
 @click.option(
     "--host",
@@ -157,7 +157,7 @@ def serve_command(host: str, port: int, **options: Any) -> int:
 
 @dashboard_command.command("metrics", epilog="Example: meshkit-chaos dashboard metrics /var/lib/textfile/meshkit_chaos.prom")
 @click.argument("file", metavar="FILE", type=click.Path(path_type=Path))
-@placed
+@add_history_options
 @_POLICY
 @POLICY_REF
 @_OVERRIDES
@@ -172,11 +172,11 @@ def metrics_command(file: Path, history: str, artifacts: str | None, **shown: An
     from meshkit_chaos.dashboard.monitoring.status_feeds import StatusFeeds  # noqa: PLC0415  # start-up time
 
     with open_history(history, artifacts=artifacts) as opened:
-        text = StatusFeeds(sources(opened, **shown, compare="", project="mesh")).metrics()
+        text = StatusFeeds(build_sources(opened, **shown, compare="", project="mesh")).metrics()
     if str(file) == "-":
         click.echo(text, nl=False)
     else:
-        write_whole(file, text)
+        write_atomically(file, text)
     return 0
 
 
@@ -194,13 +194,13 @@ def grafana_command(folder: Path, form: str) -> int:
             f"{folder} cannot be created: {error.strerror}", hint="choose a directory that you can write to"
         ) from error
     for name, text in render_grafana_files().items():
-        write_whole(folder / name, text)
+        write_atomically(folder / name, text)
     written = [str(folder / name) for name in render_grafana_files()]
-    click.echo(json_text(written) if form == "json" else "\n".join(written))
+    click.echo(format_json(written) if form == "json" else "\n".join(written))
     return 0
 
 
-def write_whole(file: Path, text: str) -> None:
+def write_atomically(file: Path, text: str) -> None:
     """Replace the file atomically, so that readers never see partial content. Raises UsageError on failure."""
     temporary = file.with_name(f".{file.name}.new")
     try:

@@ -16,23 +16,23 @@ import click
 import msgspec
 
 from meshkit_chaos.campaign.results import Results
-from meshkit_chaos.cli.options import FORMAT, json_text
-from meshkit_chaos.cli.verdict_output import show
+from meshkit_chaos.cli.options import FORMAT, format_json
+from meshkit_chaos.cli.verdict_output import print_verdict
 from meshkit_chaos.durable_files import make_folders
 from meshkit_chaos.environments.kinds.process.member_specs import lab_folder
 from meshkit_chaos.errors import UsageError
-from meshkit_chaos.execution.invocation import carry_out, fresh_folder, new_campaign
-from meshkit_chaos.execution.progress import RunTeller, live_progress
+from meshkit_chaos.execution.invocation import choose_results_directory, execute_campaign, new_campaign
+from meshkit_chaos.execution.progress import ProgressReporter, live_progress
 from meshkit_chaos.execution.reports import report_results
-from meshkit_chaos.execution.run_targets import MACHINE, DeployedPlace, RunTarget, SimulatedPlace
-from meshkit_chaos.input_files import SCENARIOS, load_both
+from meshkit_chaos.execution.run_targets import MACHINE_VARIABLE, DeployedRunTarget, RunTarget, SimulatedRunTarget
+from meshkit_chaos.input_files import SCENARIOS, load_scenarios_and_environment
 from meshkit_chaos.json_codec import decode
 from meshkit_chaos.logs import logger
 from meshkit_chaos.run.signals import latch_signals
 from meshkit_chaos.scenario.environment import EnvironmentDescription, SimulatedMesh
 from meshkit_chaos.scenario.kinds.registry import is_virtual
 
-UNEXPECTED: Final = 1
+EXIT_UNEXPECTED_VERDICT: Final = 1
 
 
 @click.command("demo", epilog="Example: meshkit-chaos demo --out my-first-results")
@@ -69,93 +69,93 @@ def demo_command(
     evaluation, notification and gate code. This needs git. The command prints how to view the result in the dashboard.
     """
     if nightly:
-        return _history(fresh_folder(out), nights=nights or 90, today=today, form=form)
+        return _generate_demo_history(choose_results_directory(out), nights=nights or 90, today=today, output_format=form)
     if nights is not None or today is not None:
         raise UsageError("--nights and --today need --history", hint="add --history, or remove these options")
-    os.environ.setdefault(MACHINE, "ignored")  # otherwise a busy machine makes every run inconclusive
+    os.environ.setdefault(MACHINE_VARIABLE, "ignored")  # otherwise a busy machine makes every run inconclusive
     with latch_signals() as signals:
         with live_progress() as progress:
-            target = fresh_folder(out)
+            target = choose_results_directory(out)
             with importlib.resources.as_file(importlib.resources.files("meshkit_chaos") / "demo") as shipped:
                 expected = decode((shipped / "expected.json").read_bytes(), dict[str, str])
-                file = _copy_documents(shipped, target)
-            scenarios, described, _ = load_both(file, None)
-            with closing(_place(described, progress, simulated=simulated)) as place:
+                file = _copy_demo_files(shipped, target)
+            scenarios, described, _ = load_scenarios_and_environment(file, None)
+            with closing(_open_demo_target(described, progress, simulated=simulated)) as place:
                 campaign = new_campaign(place, None, scenarios, out=target, seed=1, listener=progress)
                 subject = {"demo": "simulated cluster" if is_virtual(place.description) else "etcd 3.5.1"}
-                carry_out(replace(campaign, subject=subject, stopped=signals.stop_reason))
+                execute_campaign(replace(campaign, subject=subject, stop_reason=signals.stop_reason))
         reported = report_results(target)
-        return _compare(reported.results, expected, show(reported, form=form))
+        return _check_expected_verdicts(reported.results, expected, print_verdict(reported, output_format=form))
 
 
-def _history(folder: Path, *, nights: int, today: datetime | None, form: str) -> int:
+def _generate_demo_history(folder: Path, *, nights: int, today: datetime | None, output_format: str) -> int:
     """Generate a history of simulated nightly runs in ``folder``, print the commands that display it, and return 0."""
-    from meshkit_chaos.demo_history.generator import make_history  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.demo_history.generator import generate_history  # noqa: PLC0415  # start-up time
 
     make_folders(folder)
     day = None if today is None else int(today.replace(tzinfo=UTC).timestamp()) * 10**9
-    make_history(folder, count=nights, day=day)
+    generate_history(folder, count=nights, day=day)
     options = {
         "history": "chaos-history",
         "policy": "chaos-gate.yaml",
         "overrides": "chaos-overrides.yaml",
         "log": "chaos-gate-log.jsonl",
     }
-    shown = [f"--{option}={folder / name}" for option, name in options.items() if (folder / name).exists()]
+    arguments = [f"--{option}={folder / name}" for option, name in options.items() if (folder / name).exists()]
     if (folder / options["overrides"]).exists():
-        shown.append("--overrides-ref=main")
-    ways = (("export", str(folder / "site")), ("serve",))
-    commands = [shlex.join(("meshkit-chaos", "dashboard", *way, *shown)) for way in ways]
-    click.echo(json_text({"folder": str(folder), "commands": commands}) if form == "json" else "\n".join(commands))
+        arguments.append("--overrides-ref=main")
+    subcommands = (("export", str(folder / "site")), ("serve",))
+    commands = [shlex.join(("meshkit-chaos", "dashboard", *subcommand, *arguments)) for subcommand in subcommands]
+    click.echo(format_json({"folder": str(folder), "commands": commands}) if output_format == "json" else "\n".join(commands))
     return 0
 
 
-def _copy_documents(shipped: Path, target: Path) -> Path:
+def _copy_demo_files(bundled: Path, target: Path) -> Path:
     """Copy the bundled scenario and environment files to ``target``, and return the path of the scenario file.
 
     The copies lie next to the results, so that the user can read, edit and rerun them.
     """
     make_folders(target)
     for name in ("etcd-lab.yaml", SCENARIOS):
-        (target / name).write_bytes((shipped / name).read_bytes())
+        (target / name).write_bytes((bundled / name).read_bytes())
     return target / SCENARIOS
 
 
-def _place(described: EnvironmentDescription, teller: RunTeller, *, simulated: bool) -> RunTarget:
+def _open_demo_target(description: EnvironmentDescription, progress: ProgressReporter, *, simulated: bool) -> RunTarget:
     """Return the run target for the demo: a real etcd cluster, or a simulated one if requested or if etcd is missing."""
     if simulated or lab_folder() is None:
-        why = (
+        reason = (
             "as requested"
             if simulated
             else f"there are no etcd binaries for {sys.platform}: they come with the extra meshkit-chaos[lab]"
         )
-        logger.warning(f"*** SIMULATED CLUSTER, {why}. No real process is started, and times are virtual. ***")
-        return SimulatedPlace(as_simulated(described), {}, teller.talk())
-    return DeployedPlace(described, {}, teller.talk())
+        logger.warning(f"*** SIMULATED CLUSTER, {reason}. No real process is started, and times are virtual. ***")
+        return SimulatedRunTarget(as_simulated(description), {}, progress.build_observers())
+    return DeployedRunTarget(description, {}, progress.build_observers())
 
 
-def as_simulated(described: EnvironmentDescription) -> EnvironmentDescription:
+def as_simulated(description: EnvironmentDescription) -> EnvironmentDescription:
     """Return a simulated copy of the environment, with its own class because its timings are not comparable to real ones."""
     return msgspec.structs.replace(
-        described, kind="simulated", class_name=f"{described.class_name}-simulated", simulated=SimulatedMesh()
+        description, kind="simulated", class_name=f"{description.class_name}-simulated", simulated=SimulatedMesh()
     )
 
 
-def _compare(results: Results, expected: dict[str, str], code: int) -> int:
+def _check_expected_verdicts(results: Results, expected: dict[str, str], run_exit_code: int) -> int:
     """Return the demo's exit code: 0 if every scenario has the expected verdict, and 1 otherwise.
 
     If the environment was left dirty, return ``run_exit_code`` instead.
     """
-    got = {scenario.scenario: scenario.verdict for scenario in results.verdict.scenarios}
+    actual = {scenario.scenario: scenario.verdict for scenario in results.verdict.scenarios}
     if results.verdict.environment == "dirty":
-        return code
-    if got == expected:
+        return run_exit_code
+    if actual == expected:
         logger.info(
             "demo: every scenario had the expected verdict, including the one that is meant to fail: exit 0 (`run` would "
             "exit with code 1)"
         )
         return 0
     for name, wanted in expected.items():
-        if got.get(name) != wanted:
-            logger.warning(f"demo: {name} is {got.get(name, 'missing')}, expected {wanted}")
-    return UNEXPECTED
+        if actual.get(name) != wanted:
+            logger.warning(f"demo: {name} is {actual.get(name, 'missing')}, expected {wanted}")
+    return EXIT_UNEXPECTED_VERDICT

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import click
 
-from meshkit_chaos.cli.options import FORMAT, json_text
+from meshkit_chaos.cli.options import FORMAT, format_json
 from meshkit_chaos.execution.machine_checks import (
-    NOT_HERE,
+    UNSUPPORTED,
     check_machine,
 )
 
@@ -20,9 +20,9 @@ def doctor_command(form: str) -> int:
     """
     found = check_machine()
     if form == "json":
-        click.echo(json_text([{"what": what, "ok": ok, "detail": detail} for what, ok, detail in found]))
+        click.echo(format_json([{"what": what, "ok": ok, "detail": detail} for what, ok, detail in found]))
     else:
         for what, ok, detail in found:
-            mark = "MISSING" if not ok else "no" if detail.startswith(NOT_HERE) else "ok"
+            mark = "MISSING" if not ok else "no" if detail.startswith(UNSUPPORTED) else "ok"
             click.echo(f"{mark:<7}  {what:<26} {detail}")
     return 0 if all(ok for _, ok, _ in found) else 2

@@ -8,18 +8,18 @@ import click
 
 from meshkit_chaos.cli.command_group import CommandGroup
 from meshkit_chaos.cli.env_rbac import rbac_command
-from meshkit_chaos.cli.options import ALLOW, BUILT, FORMAT, VARS, json_text, pairs
+from meshkit_chaos.cli.options import ALLOW, BUILT, FORMAT, VARS, format_json, parse_key_values
 from meshkit_chaos.environments.registry import list_environment_ids
 from meshkit_chaos.environments.state import EnvironmentState
 from meshkit_chaos.errors import UsageError
-from meshkit_chaos.execution.environment_status import address_lines, status_of
-from meshkit_chaos.execution.native_builds import refuse_undeployed
+from meshkit_chaos.execution.environment_status import check_environment_status, format_addresses
+from meshkit_chaos.execution.native_builds import validate_built_option
 from meshkit_chaos.execution.persistent_environments import (
     deploy_persistent,
     stop_persistent,
 )
-from meshkit_chaos.execution.persistent_run_target import attach
-from meshkit_chaos.input_files import load_environment_alone
+from meshkit_chaos.execution.persistent_run_target import attach_environment
+from meshkit_chaos.input_files import load_environment_file
 from meshkit_chaos.logs import logger
 from meshkit_chaos.scenario.kinds.registry import is_deployed
 from meshkit_chaos.slo import Duration
@@ -44,34 +44,41 @@ def up_command(file: Path, name: str | None, given: tuple[str, ...], built: Path
     """Deploy the environment in FILE and leave it running. If FILE describes a system that is already running (`kind:
     attached`), the command only registers that system.
     """
-    described = load_environment_alone(file)
+    described = load_environment_file(file)
     environment_id = name or described.name
-    refuse_undeployed(described, built)
+    validate_built_option(described, built)
     if not is_deployed(described):
-        state = attach(described, pairs(given, option="--var"), environment_id=environment_id, allow=allow, wait=Duration(0))
-        return _show_attached(state, form)
+        state = attach_environment(
+            described,
+            parse_key_values(given, option="--var"),
+            environment_id=environment_id,
+            allow_commands=allow,
+            wait=Duration(0),
+        )
+        return _print_attached_members(state, form)
     members, addresses = deploy_persistent(
-        described, environment_id, variables=pairs(given, option="--var"), built=built, allow_commands=allow
+        described, environment_id, variables=parse_key_values(given, option="--var"), built=built, allow_commands=allow
     )
     if form == "json":
-        click.echo(json_text({"id": environment_id, "members": members, "addresses": addresses}))
+        click.echo(format_json({"id": environment_id, "members": members, "addresses": addresses}))
     else:
         up = f"{environment_id} is up: {', '.join(f'{name} (pid {pid})' if pid else name for name, pid in members.items())}"
-        click.echo("\n".join([up, *address_lines(addresses)]))
+        click.echo("\n".join([up, *format_addresses(addresses)]))
     return 0
 
 
-def _show_attached(state: EnvironmentState, form: str) -> int:
+def _print_attached_members(state: EnvironmentState, output_format: str) -> int:
     """Print the state of each member of a newly attached environment, and return 0.
 
     Observing the members now reveals a broken check before the first run.
     """
-    seen = status_of(state.id).members
-    if form == "json":
-        click.echo(json_text({"id": state.id, "members": seen}))
+    members = check_environment_status(state.id).members
+    if output_format == "json":
+        click.echo(format_json({"id": state.id, "members": members}))
     else:
         click.echo(
-            f"{state.id} is attached: {', '.join((f'{name} {what}' for name, what in seen.items()))}; nothing was changed"
+            f"{state.id} is attached: {', '.join((f'{name} {member_state}' for name, member_state in members.items()))}; "
+            "nothing was changed"
         )
     return 0
 
@@ -104,11 +111,12 @@ def status_command(environment_id: str | None, form: str) -> int:
             f"environment {environment_id!r} not found",
             hint=f"running environments: {', '.join(list_environment_ids()) or 'none'}",
         )
-    told = [status_of(name) for name in ((environment_id,) if environment_id else list_environment_ids())]
+    told = [check_environment_status(name) for name in ((environment_id,) if environment_id else list_environment_ids())]
     if form == "json":
-        click.echo(json_text([status.data() for status in told]))
+        click.echo(format_json([status.data() for status in told]))
     else:
         click.echo(
-            "\n".join(line for status in told for line in status.lines()) or "no persistent or attached environment is up"
+            "\n".join(line for status in told for line in status.format_lines())
+            or "no persistent or attached environment is up"
         )
     return max((status.exit_code for status in told), default=0)

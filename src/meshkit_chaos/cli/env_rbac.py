@@ -7,8 +7,8 @@ from pathlib import Path
 import click
 import yaml
 
-from meshkit_chaos.campaign.scenario_selection import select
-from meshkit_chaos.cli.options import ENVIRONMENT, FILE, FORMAT, TAGS, VARS, json_text, pairs
+from meshkit_chaos.campaign.scenario_selection import select_scenarios
+from meshkit_chaos.cli.options import ENVIRONMENT, FILE, FORMAT, TAGS, VARS, format_json, parse_key_values
 from meshkit_chaos.environments.kinds.driver import load_driver
 from meshkit_chaos.environments.template_values import with_variables
 from meshkit_chaos.errors import UsageError
@@ -45,13 +45,13 @@ def rbac_command(
     SELECTION is a list of scenario ids or globs, by default all scenarios. The command does not contact a cluster.
     """
     scenarios, described = load_for_plan(file, environment)
-    chosen = select(scenarios.scenarios, patterns=selection, tags=tags)
+    chosen = select_scenarios(scenarios.scenarios, patterns=selection, tags=tags)
     if not chosen:
         raise UsageError("no scenario was selected", hint="`meshkit-chaos plan` lists the scenarios")
-    described = with_variables(described, pairs(given, option="--var"))
+    described = with_variables(described, parse_key_values(given, option="--var"))
     documents = load_driver(described).build_permission_manifests(described, chosen, account=account)
     if form == "json":
-        click.echo(json_text({"apiVersion": "v1", "kind": "List", "items": documents}))
+        click.echo(format_json({"apiVersion": "v1", "kind": "List", "items": documents}))
     else:
         click.echo(yaml.safe_dump_all(documents, sort_keys=False, default_flow_style=None, width=120), nl=False)
     return 0

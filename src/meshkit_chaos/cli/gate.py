@@ -12,11 +12,11 @@ import click
 from meshkit_chaos.cli.command_group import CommandGroup
 from meshkit_chaos.cli.gate_options import LOG, POLICY_REF, SIGNERS
 from meshkit_chaos.cli.gate_override import override_command, revoke_command
-from meshkit_chaos.cli.history_options import HISTORY, placed
-from meshkit_chaos.cli.options import FORMAT, duration, json_text, pairs
-from meshkit_chaos.clock import SystemClock, iso
+from meshkit_chaos.cli.history_options import HISTORY, add_history_options
+from meshkit_chaos.cli.options import FORMAT, format_json, parse_duration_option, parse_key_values
+from meshkit_chaos.clock import SystemClock, format_iso
 from meshkit_chaos.errors import UsageError
-from meshkit_chaos.gate.input_files import forms, read_policy
+from meshkit_chaos.gate.input_files import build_scenario_sources, read_policy
 from meshkit_chaos.gate.release_check import Gate, check_release, file_sha256
 from meshkit_chaos.history.project_history import open_history
 from meshkit_chaos.input_files import POLICY
@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from meshkit_chaos.gate.decision import Decision
     from meshkit_chaos.gate.release_candidate import Subject
 
-UNDECIDED = 2
+EXIT_UNDECIDED = 2
 POLICY_OPTION = click.option(
     "--policy", "policy", type=click.Path(path_type=Path), default=Path(POLICY), show_default=True, help="The gate policy file."
 )
@@ -60,7 +60,7 @@ gate_command.add_command(revoke_command)
     help="Read the overrides from this git ref, normally the protected branch. Without this option, overrides are rejected.",
 )
 @SIGNERS
-@placed
+@add_history_options
 @click.option(
     "--subject",
     "stated",
@@ -101,8 +101,8 @@ def check_command(
     """
     rules = read_policy(policy, policy_ref)
     gate = Gate(policy_ref=policy_ref, overrides=overrides, overrides_ref=overrides_ref, signers=allowed_signers, log=log)
-    decision = check_release(gate, rules, subject_of(stated, digests), history=history, artifacts=artifacts)
-    _print(decision, form)
+    decision = check_release(gate, rules, parse_subject(stated, digests), history=history, artifacts=artifacts)
+    _print_decision(decision, form)
     if form != "text":
         from meshkit_chaos.report.gate_wording import format_headline  # noqa: PLC0415  # start-up time
 
@@ -110,25 +110,25 @@ def check_command(
     return decision.exit_code
 
 
-def subject_of(stated: tuple[str, ...], digests: tuple[str, ...]) -> Subject:
+def parse_subject(labels: tuple[str, ...], digests: tuple[str, ...]) -> Subject:
     """Return the build that the options --subject and --digest describe. Raises UsageError."""
     from meshkit_chaos.gate.release_candidate import Subject  # noqa: PLC0415  # start-up time
 
     members: dict[str, str] = {}
     files: list[str] = []
-    for given in digests:
-        if Path(given).is_file():
-            files.append(file_sha256(Path(given)))
-        elif "=" in given:
-            members |= pairs([given], option="--digest")
+    for digest in digests:
+        if Path(digest).is_file():
+            files.append(file_sha256(Path(digest)))
+        elif "=" in digest:
+            members |= parse_key_values([digest], option="--digest")
         else:
-            raise UsageError(f"--digest {given!r} is neither a file nor MEMBER=SHA256", hint="for example, --digest ./meshd")
-    return Subject(pairs=pairs(stated, option="--subject"), members=members, digests=tuple(files))
+            raise UsageError(f"--digest {digest!r} is neither a file nor MEMBER=SHA256", hint="for example, --digest ./meshd")
+    return Subject(pairs=parse_key_values(labels, option="--subject"), members=members, digests=tuple(files))
 
 
-def _print(decision: Decision, form: str) -> None:
+def _print_decision(decision: Decision, output_format: str) -> None:
     """Print a gate decision as JSON, Markdown, JUnit XML or text."""
-    match form:
+    match output_format:
         case "json":
             from meshkit_chaos.report.gate_json import decision_json  # noqa: PLC0415  # start-up time
 
@@ -144,10 +144,10 @@ def _print(decision: Decision, form: str) -> None:
         case _:
             from meshkit_chaos.report.gate_text import decision_text  # noqa: PLC0415  # start-up time
 
-            click.echo(decision_text(decision, colour=sys.stdout.isatty() and not _no_colour()), nl=False)
+            click.echo(decision_text(decision, colour=sys.stdout.isatty() and not _is_colour_disabled()), nl=False)
 
 
-def _no_colour() -> bool:
+def _is_colour_disabled() -> bool:
     """Return whether the NO_COLOR environment variable is set."""
     return bool(os.environ.get("NO_COLOR"))
 
@@ -172,18 +172,18 @@ def backtest_command(policy: Path, history: str, last: str | None, form: str) ->
     from meshkit_chaos.report.text_escaping import one_line  # noqa: PLC0415  # start-up time
 
     rules = read_policy(policy, None)
-    since = SystemClock().wall_ns() - duration(last, option="--last").ns if last else None
+    since = SystemClock().wall_ns() - parse_duration_option(last, option="--last").ns if last else None
     with open_history(history) as reader:
-        found = run_backtest(reader, rules, since=since, before=None, sources=forms(reader, rules, None))
+        found = run_backtest(reader, rules, since=since, before=None, sources=build_scenario_sources(reader, rules, None))
     if form == "json":
         blocked = [to_plain_data(one) for one in found.blocked]
-        click.echo(json_text({"sentence": found.sentence, "replayed": len(found.replayed), "blocked": blocked}))
+        click.echo(format_json({"sentence": found.sentence, "replayed": len(found.replayed), "blocked": blocked}))
     else:
         click.echo(found.sentence)
         for one in found.blocked:
             subject = ", ".join(f"{key}={value}" for key, value in one.subject.items())
-            click.echo(one_line(f"{iso(one.at)} exit {one.decision.exit_code}: {one.decision.sentence} ({subject})"))
-    return 0 if found.replayed else UNDECIDED
+            click.echo(one_line(f"{format_iso(one.at)} exit {one.decision.exit_code}: {one.decision.sentence} ({subject})"))
+    return 0 if found.replayed else EXIT_UNDECIDED
 
 
 @gate_command.command("self-test", epilog="Example: meshkit-chaos gate self-test --policy chaos-gate.yaml")
@@ -201,14 +201,14 @@ def self_test_command(policy: Path, form: str) -> int:
 
     test = run_self_test(read_policy(policy, None), now=SystemClock().wall_ns())
     if form == "json":
-        click.echo(json_text(to_plain_data(test)))
+        click.echo(format_json(to_plain_data(test)))
     else:
         for one in test.planted:
             about = f" ({one.scenario})" if one.scenario else ""
             click.echo(f"{'OPENED' if one.opened else 'blocked'}  {one_line(one.situation + about)}")
     if not test.control.open:
         logger.warning(f"this policy can never open the gate, so the self-test proves nothing: {test.control.sentence}")
-        return UNDECIDED
+        return EXIT_UNDECIDED
     logger.info(f"{len(test.planted) - len(test.opened)} of {len(test.planted)} bad test cases were blocked")
     return 1 if test.opened else 0
 
@@ -238,10 +238,10 @@ def log_command(log: Path | None, verifying: bool, head: str, form: str) -> int:
     chain = verify_log(GateLog(log).read(), head=head)
     problems = chain.problems if verifying or head else ()
     if form == "json":
-        click.echo(json_text({"head": chain.head, "problems": list(problems), "entries": to_plain_data(chain.entries)}))
+        click.echo(format_json({"head": chain.head, "problems": list(problems), "entries": to_plain_data(chain.entries)}))
     else:
         for entry in chain.entries:
-            click.echo(f"{entry.seq:>5}  {iso(entry.at)}  {one_line(format_log_entry(entry))}")
+            click.echo(f"{entry.seq:>5}  {format_iso(entry.at)}  {one_line(format_log_entry(entry))}")
         click.echo(f"head {chain.head}")
     for problem in problems:
         logger.error(f"error: {log}: {problem}")

@@ -8,11 +8,17 @@ from typing import Any
 
 import click
 
-from meshkit_chaos.cli.ci_log_sanitizer import print_exactly
-from meshkit_chaos.cli.options import duration, stored_subject
-from meshkit_chaos.clock import SystemClock, iso
+from meshkit_chaos.cli.ci_log_sanitizer import print_unescaped
+from meshkit_chaos.cli.options import parse_duration_option, parse_pinned_subject
+from meshkit_chaos.clock import SystemClock, format_iso
 from meshkit_chaos.errors import UsageError
-from meshkit_chaos.gate.overrides_file import append, log_override, read_overrides_file, require_second_approver, revoke
+from meshkit_chaos.gate.overrides_file import (
+    append_overrides,
+    append_revocation,
+    log_override,
+    read_overrides_file,
+    require_second_approver,
+)
 from meshkit_chaos.input_files import OVERRIDES
 from meshkit_chaos.json_codec import encode
 from meshkit_chaos.logs import logger
@@ -112,8 +118,8 @@ def override_command(
         return _print_statement(overrides, name, scenario, objectives[0])
     now = SystemClock().wall_ns() // 10**9 * 10**9
     entry: dict[str, Any] = {
-        "id": name or _default_id(scenario, now, (objectives, stated, within, failing_runs)),
-        "subject": stored_subject(stated),
+        "id": name or _generate_override_id(scenario, now, (objectives, stated, within, failing_runs)),
+        "subject": parse_pinned_subject(stated),
         "scenario": scenario,
         "objective": objectives[0],
         "accept": {key: value for key, value in (("within", within), ("failing_runs", failing_runs)) if value is not None},
@@ -122,8 +128,8 @@ def override_command(
         "author": author,
         "approver": approver,
         "second_approver": second_approver,
-        "created": f"{iso(now)[:19]}Z",
-        "expires": f"{iso(now + duration(expires_in, option='--expires-in').ns)[:19]}Z",
+        "created": f"{format_iso(now)[:19]}Z",
+        "expires": f"{format_iso(now + parse_duration_option(expires_in, option='--expires-in').ns)[:19]}Z",
         "proof": {key: value for key, value in (("review", review), ("environment", environment)) if value is not None} or None,
     }
     missing = [key for key in ("reason", "ticket", "author", "approver", "subject", "accept") if not entry[key]]
@@ -133,7 +139,7 @@ def override_command(
     given = {key: value for key, value in entry.items() if value is not None}
     entries = [given | {"objective": one, "id": f"{given['id']}-{number}"} for number, one in enumerate(objectives, 1)]
     entries = entries if len(entries) > 1 else [given]
-    written = append(overrides, *entries, look=lambda file: require_second_approver(file, overrides, log))
+    written = append_overrides(overrides, *entries, check=lambda file: require_second_approver(file, overrides, log))
     for one in written:
         logger.info(
             f"{overrides}: added {one.id}; it takes effect on the protected branch, so commit it and have it reviewed and "
@@ -143,13 +149,13 @@ def override_command(
     return 0
 
 
-def _default_id(scenario: str, now: int, content: object) -> str:
+def _generate_override_id(scenario: str, now: int, content: object) -> str:
     """Return an override id made of the scenario, the time and a hash of ``content``.
 
     The hash is needed because two commands that are pasted together run in the same second.
     """
-    instant = iso(now)[:19].replace(":", "").replace("T", "-")
-    return f"{scenario[:34].rstrip('-')}-{instant}-{hashlib.sha256(encode(content)).hexdigest()[:4]}".lower()
+    timestamp = format_iso(now)[:19].replace(":", "").replace("T", "-")
+    return f"{scenario[:34].rstrip('-')}-{timestamp}-{hashlib.sha256(encode(content)).hexdigest()[:4]}".lower()
 
 
 @click.command("revoke", epilog="Example: meshkit-chaos gate revoke slow-leader --reason 'it loses writes' --by bo")
@@ -175,27 +181,27 @@ def revoke_command(name: str, reason: str, by: str, overrides: Path) -> int:
             f"{overrides} contains no override {name!r}",
             hint=f"available: {known}; to revoke an override of another branch, check out that branch first",
         )
-    revoke(overrides, {"id": name, "by": by, "reason": reason})
+    append_revocation(overrides, {"id": name, "by": by, "reason": reason})
     logger.info(
         f"{overrides}: revoked {name}; the revocation takes effect on the protected branch, so commit it and have it merged"
     )
     return 0
 
 
-def _print_statement(file: Path, name: str | None, scenario: str, objective: str) -> int:
+def _print_statement(file: Path, override_id: str | None, scenario: str, objective: str) -> int:
     """Print the text that an approver must sign for an override, and return 0. Raises UsageError if it is not found."""
     found = next(
         (
             one
             for one in read_overrides_file(file).entries
-            if one.id == name and (one.scenario, one.objective) == (scenario, objective)
+            if one.id == override_id and (one.scenario, one.objective) == (scenario, objective)
         ),
         None,
     )
     if found is None:
         raise UsageError(
-            f"{file} contains no override {name!r} for scenario {scenario} and objective {objective}",
+            f"{file} contains no override {override_id!r} for scenario {scenario} and objective {objective}",
             hint="pass the id of the override with --id",
         )
-    print_exactly(found.statement())
+    print_unescaped(found.statement())
     return 0

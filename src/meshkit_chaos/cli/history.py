@@ -9,11 +9,11 @@ from typing import Any, Final
 import click
 
 from meshkit_chaos.cli.command_group import CommandGroup
-from meshkit_chaos.cli.history_options import placed
-from meshkit_chaos.cli.options import FORMAT, json_text, pairs
+from meshkit_chaos.cli.history_options import add_history_options
+from meshkit_chaos.cli.options import FORMAT, format_json, parse_key_values
 from meshkit_chaos.errors import ChaosError, UsageError
-from meshkit_chaos.execution.reports import derived_documents
-from meshkit_chaos.gate.input_files import decision_in
+from meshkit_chaos.execution.reports import render_reports
+from meshkit_chaos.gate.input_files import read_decision_file
 from meshkit_chaos.gate.stored_decisions import store_decision
 from meshkit_chaos.history.cluster_results import build_labels, cluster_of, deciding_result
 from meshkit_chaos.history.data_model import PastInvocation, PastScenario, ResultQuery
@@ -34,8 +34,8 @@ from meshkit_chaos.report.history_text import (
 )
 from meshkit_chaos.text_formatting import format_count
 
-PROBLEMS: Final = 2
-_HOW: Final = {
+EXIT_PROBLEMS: Final = 2
+_IMPORT_OUTCOMES: Final = {
     "new": "imported",
     "decision": "imported",
     "grew": "imported again, with new runs",
@@ -44,7 +44,7 @@ _HOW: Final = {
 }
 
 
-class _Group(CommandGroup):
+class _HistoryGroup(CommandGroup):
     """The ``history`` command group, which imports the subcommands of other modules on demand."""
 
     _more: Final = {
@@ -66,14 +66,14 @@ class _Group(CommandGroup):
         return command
 
 
-@click.group("history", cls=_Group, epilog="Example: meshkit-chaos history import results && meshkit-chaos history list")
+@click.group("history", cls=_HistoryGroup, epilog="Example: meshkit-chaos history import results && meshkit-chaos history list")
 def history_command() -> None:
     """Store the results of runs, inspect them, and synchronise them between machines."""
 
 
 @history_command.command("import", epilog="Example: meshkit-chaos history import chaos-results/20260101-020000")
 @click.argument("outs", metavar="OUT...", nargs=-1, required=True, type=click.Path(path_type=Path))
-@placed
+@add_history_options
 @FORMAT
 def import_command(outs: tuple[Path, ...], history: str, artifacts: str | None, form: str) -> int:
     """Import the results directories OUT into the history. Importing twice creates no duplicates, and a directory that has
@@ -89,9 +89,11 @@ def import_command(outs: tuple[Path, ...], history: str, artifacts: str | None, 
         for out in outs:
             try:
                 if out.is_file() and not (out.parent / INVOCATION_LOG).exists():
-                    told.append({"out": str(out), "how": "decision", "name": store_decision(opened.store, decision_in(out))})
+                    told.append(
+                        {"out": str(out), "how": "decision", "name": store_decision(opened.store, read_decision_file(out))}
+                    )
                     continue
-                added = opened.add(out, documents=derived_documents)
+                added = opened.add(out, documents=render_reports)
             except ChaosError as error:
                 logger.warning(f"{out}: rejected: {error.message}\nhint: {error.hint}")
                 told.append({"out": str(out), "how": "refused", "why": error.message})
@@ -99,15 +101,15 @@ def import_command(outs: tuple[Path, ...], history: str, artifacts: str | None, 
             told.append({"out": str(out), "how": added.status, "invocation": added.invocation, "bundle": added.bundle})
     taken = [one for one in told if one["how"] != "refused"]
     if form == "json":
-        click.echo(json_text(told))
+        click.echo(format_json(told))
     else:
         for one in taken:
-            click.echo(f"{one.get('invocation', 'decision')}  {_HOW[one['how']]}  {one['out']}")
-    return 0 if len(taken) == len(told) else PROBLEMS
+            click.echo(f"{one.get('invocation', 'decision')}  {_IMPORT_OUTCOMES[one['how']]}  {one['out']}")
+    return 0 if len(taken) == len(told) else EXIT_PROBLEMS
 
 
 @history_command.command("list", epilog="Example: meshkit-chaos history list --subject branch=main --limit 5")
-@placed
+@add_history_options
 @click.option(
     "--subject",
     metavar="KEY=VALUE",
@@ -124,12 +126,12 @@ def import_command(outs: tuple[Path, ...], history: str, artifacts: str | None, 
 @FORMAT
 def list_command(history: str, artifacts: str | None, subject: tuple[str, ...], limit: int, form: str) -> int:
     """List invocations (executions of `meshkit-chaos run`), newest first."""
-    wanted = pairs(subject, option="--subject").items()
+    wanted = parse_key_values(subject, option="--subject").items()
     with open_history(history, artifacts=artifacts) as opened:
         found = [one for one in opened.invocations() if wanted <= one.subject.items()]
         simulated = opened.simulated([one.invocation for one in found[:limit]])
     if form == "json":
-        click.echo(json_text([{**to_plain_data(one), "simulated": one.invocation in simulated} for one in found[:limit]]))
+        click.echo(format_json([{**to_plain_data(one), "simulated": one.invocation in simulated} for one in found[:limit]]))
         return 0
     for line in invocation_lines(found[:limit], simulated=simulated) if found else ():
         click.echo(line)
@@ -142,17 +144,17 @@ def list_command(history: str, artifacts: str | None, subject: tuple[str, ...], 
 
 @history_command.command("show", epilog="Example: meshkit-chaos history show latest")
 @click.argument("name", metavar="INVOCATION|RUN|latest")
-@placed
+@add_history_options
 @FORMAT
 def show_command(name: str, history: str, artifacts: str | None, form: str) -> int:
     """Show the result of every objective for one run, or for one invocation (an execution of `meshkit-chaos run`)."""
     with open_history(history, artifacts=artifacts) as opened:
-        invocation, scenarios = _whole(opened, name)
+        invocation, scenarios = _load_invocation(opened, name)
         marks = opened.marks(name)
     runs = [run for one in scenarios for run in one.runs if run.run == name]
     if form == "json":
         whole = {"invocation": to_plain_data(invocation), "scenarios": to_plain_data(scenarios)}
-        click.echo(json_text({**to_plain_data(runs[0]), "marks": marks} if runs else whole))
+        click.echo(format_json({**to_plain_data(runs[0]), "marks": marks} if runs else whole))
         return 0
     lines = [line for run in runs for line in run_lines(run)] or invocation_detail_lines(invocation, scenarios)
     lines += [mark_line(mark) for mark in marks]
@@ -160,15 +162,15 @@ def show_command(name: str, history: str, artifacts: str | None, form: str) -> i
     return 0
 
 
-def _whole(opened: History, name: str) -> tuple[PastInvocation, tuple[PastScenario, ...]]:
+def _load_invocation(history: History, name: str) -> tuple[PastInvocation, tuple[PastScenario, ...]]:
     """Return an invocation and its scenario results, given its id, the id of one of its runs, or ``latest``.
 
     Raises UsageError if the history has no such invocation.
     """
     if name == "latest":
-        newest = opened.invocations()
+        newest = history.invocations()
         name = newest[0].invocation if newest else name
-    found = opened.invocation(opened.invocation_of_run(name) or name)
+    found = history.invocation(history.invocation_of_run(name) or name)
     if found is None:
         raise UsageError(f"the history has no invocation or run {name}", hint="`meshkit-chaos history list` lists them")
     return found
@@ -176,7 +178,7 @@ def _whole(opened: History, name: str) -> tuple[PastInvocation, tuple[PastScenar
 
 @history_command.command("trend", epilog="Example: meshkit-chaos history trend leader-killed --limit 30")
 @click.argument("scenario")
-@placed
+@add_history_options
 @click.option("--objective", help="Show only this objective.")
 @click.option(
     "--subject",
@@ -202,7 +204,7 @@ def trend_command(
     form: str,
 ) -> int:
     """Show how the recovery times of SCENARIO changed from run to run. Runs that were marked invalid are labelled."""
-    wanted = pairs(subject, option="--subject")
+    wanted = parse_key_values(subject, option="--subject")
     with open_history(history, artifacts=artifacts) as opened:
         found = query_with_current_ids(
             opened, ResultQuery(scenarios=(scenario,), subject=wanted, newest=limit, invalidated=True)
@@ -215,14 +217,14 @@ def trend_command(
     if objective is not None and objective not in names:
         raise UsageError(f"{scenario} has no objective {objective!r}", hint=f"available: {', '.join(sorted(names)) or 'none'}")
     click.echo(
-        json_text(_trend_data(found, objective))
+        format_json(_build_trend_rows(found, objective))
         if form == "json"
         else "\n".join(trend_lines(found[0].scenario, found, objective))
     )
     return 0
 
 
-def _trend_data(found: tuple[PastScenario, ...], objective: str | None) -> list[dict[str, Any]]:
+def _build_trend_rows(results: tuple[PastScenario, ...], objective: str | None) -> list[dict[str, Any]]:
     """Return one JSON row for each run and objective, oldest first. If ``objective`` is given, include only that one."""
     return [
         {
@@ -235,7 +237,7 @@ def _trend_data(found: tuple[PastScenario, ...], objective: str | None) -> list[
         }
         | ({} if run.moment is None else {"moment": run.moment, "spread": run.spread})
         | to_plain_data(one)
-        for past in reversed(found)
+        for past in reversed(results)
         for run in past.runs
         for one in run.objectives
         if objective in (None, one.name)
@@ -245,7 +247,7 @@ def _trend_data(found: tuple[PastScenario, ...], objective: str | None) -> list[
 @history_command.command("compare", epilog="Example: meshkit-chaos history compare version=1.4.1 version=1.4.2")
 @click.argument("before", metavar="A")
 @click.argument("after", metavar="B")
-@placed
+@add_history_options
 @FORMAT
 def compare_command(before: str, after: str, history: str, artifacts: str | None, form: str) -> int:
     """Compare the verdicts and recovery times of A and B. Each is an invocation id, a run id, `latest`, or a subject label
@@ -254,37 +256,40 @@ def compare_command(before: str, after: str, history: str, artifacts: str | None
     For a subject label, the command uses the newest result of each scenario, or a failure of the same build in another cluster.
     """
     with open_history(history, artifacts=artifacts) as opened:
-        told = compare_results(_results(opened, before), _results(opened, after))
-    click.echo(json_text(to_plain_data(told)) if form == "json" else "\n".join(comparison_lines(told, names=(before, after))))
+        told = compare_results(_find_results(opened, before), _find_results(opened, after))
+    click.echo(format_json(to_plain_data(told)) if form == "json" else "\n".join(comparison_lines(told, names=(before, after))))
     return 0
 
 
-def _results(opened: History, name: str) -> tuple[PastScenario, ...]:
+def _find_results(history: History, selector: str) -> tuple[PastScenario, ...]:
     """Return the scenario results selected by an invocation id, a run id, ``latest`` or a subject label KEY=VALUE.
 
     Raises UsageError if nothing matches.
     """
-    if "=" not in name:
+    if "=" not in selector:
         import msgspec  # noqa: PLC0415  # start-up time
 
-        _, scenarios = _whole(opened, name)
-        scenarios = apply_current_ids(scenarios, current_ids(opened.known()))
-        of_run = [(one, run) for one in scenarios for run in one.runs if run.run == name]
+        _, scenarios = _load_invocation(history, selector)
+        scenarios = apply_current_ids(scenarios, current_ids(history.known()))
+        of_run = [(one, run) for one in scenarios for run in one.runs if run.run == selector]
         return tuple(msgspec.structs.replace(one, runs=(run,), objectives={}) for one, run in of_run) or scenarios
-    subject = pairs([name], option="subject")
-    found = query_with_current_ids(opened, ResultQuery(subject=subject, newest=1))
+    subject = parse_key_values([selector], option="subject")
+    found = query_with_current_ids(history, ResultQuery(subject=subject, newest=1))
     if not found:
         raise UsageError(
-            f"no result has the subject label {name}", hint="`meshkit-chaos history list` shows the subject of each invocation"
+            f"no result has the subject label {selector}",
+            hint="`meshkit-chaos history list` shows the subject of each invocation",
         )
-    return found if "cluster" in subject else tuple(_of_all_clusters(opened, one) for one in found)
+    return found if "cluster" in subject else tuple(_find_deciding_result(history, one) for one in found)
 
 
-def _of_all_clusters(opened: History, newest: PastScenario) -> PastScenario:
+def _find_deciding_result(history: History, newest: PastScenario) -> PastScenario:
     """Return the result that decides a scenario's verdict across all clusters that ran the same build as ``newest``."""
     if not cluster_of(newest):
         return newest
     return (
-        deciding_result(query_with_current_ids(opened, ResultQuery(scenarios=(newest.scenario,), subject=build_labels(newest))))
+        deciding_result(
+            query_with_current_ids(history, ResultQuery(scenarios=(newest.scenario,), subject=build_labels(newest)))
+        )
         or newest
     )

@@ -5,10 +5,10 @@ from __future__ import annotations
 import click
 
 from meshkit_chaos.cli.command_group import CommandGroup
-from meshkit_chaos.cli.history_options import placed
-from meshkit_chaos.cli.options import FORMAT, duration, json_text
+from meshkit_chaos.cli.history_options import add_history_options
+from meshkit_chaos.cli.options import FORMAT, format_json, parse_duration_option
 from meshkit_chaos.errors import EnvironmentBusy
-from meshkit_chaos.execution.leases import take_lease, this_process
+from meshkit_chaos.execution.leases import acquire_lease, describe_this_process
 from meshkit_chaos.history.environment_leases import Leases
 from meshkit_chaos.history.project_history import open_history
 from meshkit_chaos.history.project_identity import NO_PROJECT
@@ -17,7 +17,7 @@ from meshkit_chaos.slo import Duration
 
 _NAME = click.argument("name")
 _TOKEN = click.option("--token", type=click.IntRange(1), required=True, help="The fencing token that `lease take` printed.")
-_LASTING = click.option(
+_LEASE_DURATION = click.option(
     "--for",
     "lasting",
     default="15m",
@@ -34,9 +34,9 @@ def lease_command() -> None:
 
 @lease_command.command("take", epilog="Example: meshkit-chaos history lease take staging --for 30m --wait 1h")
 @_NAME
-@placed
+@add_history_options
 @click.option("--holder", help="The name of the holder.  [default: user, host and process]")
-@_LASTING
+@_LEASE_DURATION
 @click.option(
     "--wait", default="0s", show_default=True, metavar="DURATION", help="How long to wait if the lease is already held."
 )
@@ -47,22 +47,22 @@ def take_command(name: str, history: str, artifacts: str | None, holder: str | N
     Exits with code 2 if the lease is still held by someone else after --wait.
     """
     with open_history(history, artifacts=artifacts, make=True, project=NO_PROJECT) as opened:
-        lease = take_lease(
+        lease = acquire_lease(
             Leases(opened.database),
             name,
-            holder=holder or this_process(),
-            lasting=duration(lasting, option="--for"),
-            wait=duration(wait, option="--wait"),
+            holder=holder or describe_this_process(),
+            duration=parse_duration_option(lasting, option="--for"),
+            wait=parse_duration_option(wait, option="--wait"),
         )
-    click.echo(json_text(to_plain_data(lease)) if form == "json" else str(lease.token))
+    click.echo(format_json(to_plain_data(lease)) if form == "json" else str(lease.token))
     return 0
 
 
 @lease_command.command("renew", epilog="Example: meshkit-chaos history lease renew staging --token 7 --for 30m")
 @_NAME
-@placed
+@add_history_options
 @_TOKEN
-@_LASTING
+@_LEASE_DURATION
 @FORMAT
 def renew_command(name: str, history: str, artifacts: str | None, token: int, lasting: str, form: str) -> int:
     """Extend the lease NAME, counted from now.
@@ -70,18 +70,18 @@ def renew_command(name: str, history: str, artifacts: str | None, token: int, la
     Exits with code 2 if the lease was lost. In that case, stop using the environment.
     """
     with open_history(history, artifacts=artifacts, project=NO_PROJECT) as opened:
-        lease = Leases(opened.database).renew(name, token=token, lasting=duration(lasting, option="--for"))
+        lease = Leases(opened.database).renew(name, token=token, lasting=parse_duration_option(lasting, option="--for"))
     if lease is None:
         raise EnvironmentBusy(
             f"the lease {name} with token {token} was lost", hint="stop using the environment, and take the lease again"
         )
-    click.echo(json_text(to_plain_data(lease)) if form == "json" else f"held for another {lasting}")
+    click.echo(format_json(to_plain_data(lease)) if form == "json" else f"held for another {lasting}")
     return 0
 
 
 @lease_command.command("release", epilog="Example: meshkit-chaos history lease release staging --token 7")
 @_NAME
-@placed
+@add_history_options
 @_TOKEN
 @FORMAT
 def release_command(name: str, history: str, artifacts: str | None, token: int, form: str) -> int:
@@ -95,19 +95,19 @@ def release_command(name: str, history: str, artifacts: str | None, token: int, 
                 f"the lease {name} with token {token} had already been lost",
                 hint="check whether another job used the environment in the meantime",
             )
-    click.echo(json_text({"name": name, "token": token, "released": True}) if form == "json" else "released")
+    click.echo(format_json({"name": name, "token": token, "released": True}) if form == "json" else "released")
     return 0
 
 
 @lease_command.command("list", epilog="Example: meshkit-chaos history lease list")
-@placed
+@add_history_options
 @FORMAT
 def list_command(history: str, artifacts: str | None, form: str) -> int:
     """List the leases that are currently held."""
     with open_history(history, artifacts=artifacts, project=NO_PROJECT) as opened:
         held = Leases(opened.database).list_held()
     if form == "json":
-        click.echo(json_text(to_plain_data(held)))
+        click.echo(format_json(to_plain_data(held)))
     else:
         for one in held:
             click.echo(f"{one.name}  {one.holder}  token {one.token}  for {Duration(one.left // 10**9 * 10**9)}")

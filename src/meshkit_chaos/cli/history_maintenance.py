@@ -7,11 +7,11 @@ from pathlib import Path
 
 import click
 
-from meshkit_chaos.cli.history import PROBLEMS
-from meshkit_chaos.cli.history_options import placed
-from meshkit_chaos.cli.options import FORMAT, duration, json_text
+from meshkit_chaos.cli.history import EXIT_PROBLEMS
+from meshkit_chaos.cli.history_options import add_history_options
+from meshkit_chaos.cli.options import FORMAT, format_json, parse_duration_option
 from meshkit_chaos.clock import SystemClock
-from meshkit_chaos.execution.reports import derived_documents
+from meshkit_chaos.execution.reports import render_reports
 from meshkit_chaos.history.integrity_check import CheckReport, rebuild_index, verify_history
 from meshkit_chaos.history.project_history import open_history
 from meshkit_chaos.history.retention_cleanup import (
@@ -31,7 +31,7 @@ from meshkit_chaos.text_formatting import format_count
 
 
 @click.command("verify", epilog="Example: meshkit-chaos history verify")
-@placed
+@add_history_options
 @FORMAT
 def verify_command(history: str, artifacts: str | None, form: str) -> int:
     """Check the history for damage. The command verifies the checksums of the stored run data, evaluates each run again, and
@@ -42,11 +42,11 @@ def verify_command(history: str, artifacts: str | None, form: str) -> int:
     Exits with code 2 if there is any problem.
     """
     with open_history(history, artifacts=artifacts) as opened:
-        return _tell(verify_history(opened), form)
+        return _print_check_report(verify_history(opened), form)
 
 
 @click.command("rebuild", epilog="Example: meshkit-chaos history rebuild")
-@placed
+@add_history_options
 @FORMAT
 def rebuild_command(history: str, artifacts: str | None, form: str) -> int:
     """Rebuild the history index from the stored records of all runs, for example after an upgrade that corrects verdicts.
@@ -54,35 +54,35 @@ def rebuild_command(history: str, artifacts: str | None, form: str) -> int:
     Exits with code 2 if there is any problem.
     """
     with open_history(history, artifacts=artifacts, make=True, rebuilding=True) as opened:
-        return _tell(rebuild_index(opened, documents=derived_documents), form)
+        return _print_check_report(rebuild_index(opened, documents=render_reports), form)
 
 
-def _tell(checked: CheckReport, form: str) -> int:
+def _print_check_report(report: CheckReport, output_format: str) -> int:
     """Print the result of verifying or rebuilding a history. Return exit code 2 if there are problems, and 0 otherwise."""
-    if form == "json":
-        problems = [{"name": name, "why": why} for name, why in checked.problems]
-        counts = {"invocations": checked.invocations, "marks": checked.marks, "deliveries": checked.deliveries}
-        changed = [{"name": name, "why": why} for name, why in checked.changed]
-        click.echo(json_text({**counts, "problems": problems, "changed": changed}))
+    if output_format == "json":
+        problems = [{"name": name, "why": why} for name, why in report.problems]
+        counts = {"invocations": report.invocations, "marks": report.marks, "deliveries": report.deliveries}
+        changed = [{"name": name, "why": why} for name, why in report.changed]
+        click.echo(format_json({**counts, "problems": problems, "changed": changed}))
     else:
-        for name, why in checked.problems:
+        for name, why in report.problems:
             click.echo(f"{name}: {why}")
-        for name, why in checked.changed:
+        for name, why in report.changed:
             click.echo(f"{name}: not damaged, but evaluated differently by this version: {why}")
-        if checked.changed:
+        if report.changed:
             click.echo(
                 "The gate and the dashboard use the stored results. To update them, run `meshkit-chaos history rebuild`."
             )
-        wrong = format_count(len(checked.problems), "problem") if checked.problems else "no problems"
-        records = f", {format_count(checked.deliveries, 'delivery record')}" if checked.deliveries else ""
+        summary = format_count(len(report.problems), "problem") if report.problems else "no problems"
+        records = f", {format_count(report.deliveries, 'delivery record')}" if report.deliveries else ""
         click.echo(
-            f"{format_count(checked.invocations, 'invocation')}, {format_count(checked.marks, 'mark')}{records}: {wrong}"
+            f"{format_count(report.invocations, 'invocation')}, {format_count(report.marks, 'mark')}{records}: {summary}"
         )
-    return PROBLEMS if checked.problems else 0
+    return EXIT_PROBLEMS if report.problems else 0
 
 
 @click.command("prune", epilog="Example: meshkit-chaos history prune --keep 90d --keep-subject version --yes")
-@placed
+@add_history_options
 @click.option("--keep", default="90d", show_default=True, metavar="DURATION", help="Keep everything that is newer than this.")
 @click.option(
     "--keep-failing",
@@ -135,26 +135,26 @@ def prune_command(
     """
     file = policy or (Path(POLICY) if Path(POLICY).is_file() else None)
     rules = RetentionRules(
-        keep=duration(keep, option="--keep"),
-        keep_failing=duration(keep_failing, option="--keep-failing"),
+        keep=parse_duration_option(keep, option="--keep"),
+        keep_failing=parse_duration_option(keep_failing, option="--keep-failing"),
         keep_last=keep_last,
         keep_subjects={key: value for key, _, value in (text.partition("=") for text in keep_subject)},
-        compared=_compared(file, SystemClock().wall_ns()) if file else None,
+        compared=_load_compared_releases(file, SystemClock().wall_ns()) if file else None,
     )
     with open_history(history, artifacts=artifacts) as opened:
         fates = plan_prune(opened, rules)
         going = [fate for fate in fates if not fate.kept]
         told = find_expired_deliveries(opened, rules)
-        logs = find_expired_logs(opened, duration(keep_logs, option="--keep-logs"))
+        logs = find_expired_logs(opened, parse_duration_option(keep_logs, option="--keep-logs"))
         unindexed = (*logs, *find_expired_decisions(opened, rules))
         files = (
             prune_invocations(opened, going) + remove_deliveries(opened, told) + remove_files(opened, unindexed) if yes else 0
         )
     if form == "json":
         which = [{"invocation": fate.invocation.invocation, "kept": fate.kept, "goes": not fate.kept} for fate in fates]
-        click.echo(json_text({"done": yes, "invocations": which, "deliveries": len(told), "logs": len(logs), "files": files}))
+        click.echo(format_json({"done": yes, "invocations": which, "deliveries": len(told), "logs": len(logs), "files": files}))
         return 0
-    for line in align_columns([_row(fate) for fate in fates]) if fates else ():
+    for line in align_columns([_format_prune_row(fate) for fate in fates]) if fates else ():
         click.echo(line)
     did = f"pruned; {format_count(files, 'file')} removed" if yes else "would be pruned; add --yes to prune"
     records = f" and {format_count(len(told), 'delivery record')}" if told else ""
@@ -163,7 +163,7 @@ def prune_command(
     return 0
 
 
-def _compared(file: Path, now: int) -> BaselineRetention | None:
+def _load_compared_releases(policy_file: Path, now: int) -> BaselineRetention | None:
     """Return the releases that a gate policy uses as regression baselines, now or later, so that pruning keeps them.
 
     Return None if the policy has no regression check.
@@ -171,7 +171,7 @@ def _compared(file: Path, now: int) -> BaselineRetention | None:
     from meshkit_chaos.gate.evidence import MAX_BASELINE_RESULTS, MAX_CLUSTER_BASELINE_RESULTS  # noqa: PLC0415  # start-up time
     from meshkit_chaos.gate.input_files import read_policy  # noqa: PLC0415  # start-up time
 
-    policy = read_policy(file, None)
+    policy = read_policy(policy_file, None)
     if policy.regression is None:
         return None
     baseline = policy.regression.baseline
@@ -180,17 +180,22 @@ def _compared(file: Path, now: int) -> BaselineRetention | None:
     return BaselineRetention(subject=baseline.subject, before=before, newest=MAX_BASELINE_RESULTS, clusters=clusters)
 
 
-def _row(fate: RetentionDecision) -> tuple[str, str, str, str]:
+def _format_prune_row(fate: RetentionDecision) -> tuple[str, str, str, str]:
     """Return an invocation's row in the ``prune`` table: its time, verdict, id, and whether it is kept."""
-    one = fate.invocation
-    return format_utc_minute(one.at), one.verdict, one.invocation, f"kept: {fate.kept}" if fate.kept else "to prune"
+    invocation = fate.invocation
+    return (
+        format_utc_minute(invocation.at),
+        invocation.verdict,
+        invocation.invocation,
+        f"kept: {fate.kept}" if fate.kept else "to prune",
+    )
 
 
 @click.command(
     "invalidate", epilog="Example: meshkit-chaos history invalidate 01KDVDNA00DECB4G9W1MCZ50J3 --reason 'the lab lost a disk'"
 )
 @click.argument("run")
-@placed
+@add_history_options
 @click.option("--reason", required=True, help="Why the run is invalid. The reason is shown wherever the run appears.")
 @click.option("--by", help="The name to record as the person who made this change.  [default: the current user]")
 @click.option("--undo", is_flag=True, help="Remove the invalid mark, so that the gate uses the run again.")
@@ -205,15 +210,15 @@ def invalidate_command(
     `history push` and `history pull` copy the invalid status to other histories.
     """
     with open_history(history, artifacts=artifacts) as opened:
-        mark = opened.mark(run, counts=undo, reason=reason, by=by or _user())
+        mark = opened.mark(run, counts=undo, reason=reason, by=by or _get_user_name())
     if form == "json":
-        click.echo(json_text({"mark": mark.mark, "run": run, "counts": mark.counts, "reason": mark.reason, "by": mark.by}))
+        click.echo(format_json({"mark": mark.mark, "run": run, "counts": mark.counts, "reason": mark.reason, "by": mark.by}))
     else:
         click.echo(f"{run} {'counts again' if undo else 'no longer counts'}: {mark.reason} ({mark.by})")
     return 0
 
 
-def _user() -> str:
+def _get_user_name() -> str:
     """Return the current user's login name. If it cannot be determined, log a warning and return "unknown"."""
     try:
         return getpass.getuser()

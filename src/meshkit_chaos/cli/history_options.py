@@ -7,12 +7,12 @@ from typing import TypeVar
 
 import click
 
-from meshkit_chaos.history.project_history import HISTORY_VARIABLE, PLACE
+from meshkit_chaos.history.project_history import DEFAULT_HISTORY, HISTORY_VARIABLE
 
 HISTORY = click.option(
     "--history",
     metavar="LOCATION",
-    default=PLACE,
+    default=DEFAULT_HISTORY,
     show_default=True,
     envvar=HISTORY_VARIABLE,
     show_envvar=True,
@@ -29,6 +29,6 @@ ARTIFACTS = click.option(
 _Command = TypeVar("_Command", bound=Callable[..., object])
 
 
-def placed(command: _Command) -> _Command:
+def add_history_options(command: _Command) -> _Command:
     """Add the ``--history`` and ``--artifacts`` options to a command."""
     return HISTORY(ARTIFACTS(command))

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import click
 
-from meshkit_chaos.cli.history_options import placed
-from meshkit_chaos.cli.options import FORMAT, json_text
+from meshkit_chaos.cli.history_options import add_history_options
+from meshkit_chaos.cli.options import FORMAT, format_json
 from meshkit_chaos.errors import UsageError
 from meshkit_chaos.history.locations import open_remote_store
 from meshkit_chaos.history.project_history import open_history
@@ -17,7 +17,7 @@ from meshkit_chaos.report.text_escaping import one_line
 
 @click.command("project", epilog="Example: meshkit-chaos history project MeshKit")
 @click.argument("name", required=False)
-@placed
+@add_history_options
 @click.option(
     "--remote",
     metavar="REMOTE",
@@ -33,17 +33,19 @@ def project_command(name: str | None, history: str, artifacts: str | None, remot
     if remote is not None:
         with open_remote_store(remote) as shelf:
             registered = projects_in_remote(shelf)
-            registered = registered if name is None else register_in_remote(shelf, _owner(name, registered))
+            registered = registered if name is None else register_in_remote(shelf, _build_main_area_owner(name, registered))
     else:
         with open_history(
             history, artifacts=artifacts, project=NO_PROJECT, make=name is not None, rebuilding=name is not None
         ) as opened:
             with opened.database.reading() as connection:
                 registered = projects_in_index(connection)
-            registered = registered if name is None else register_in_index(opened.database, _owner(name, registered))
+            registered = (
+                registered if name is None else register_in_index(opened.database, _build_main_area_owner(name, registered))
+            )
     rows = [(one.name, one.repository, one.area) for one in reversed(active_entries(registered))]
     if form == "json":
-        click.echo(json_text([dict(zip(("name", "repository", "area"), row, strict=True)) for row in rows]))
+        click.echo(format_json([dict(zip(("name", "repository", "area"), row, strict=True)) for row in rows]))
     elif rows:
         shown = [(one_line(name) or "-", one_line(repository) or "-", area or "(main)") for name, repository, area in rows]
         click.echo("\n".join(align_columns([("project", "repository", "area"), *shown])))
@@ -52,7 +54,7 @@ def project_command(name: str | None, history: str, artifacts: str | None, remot
     return 0
 
 
-def _owner(name: str, registered: list[Project]) -> Project:
+def _build_main_area_owner(name: str, registered: list[Project]) -> Project:
     """Return the project entry that assigns the history's main area to the project ``name``.
 
     Raises UsageError if the name is empty, or if the project already has an area of its own.

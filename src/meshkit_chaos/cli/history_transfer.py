@@ -11,12 +11,12 @@ import click
 from msgspec import structs
 
 from meshkit_chaos.campaign.campaign import write_derived
-from meshkit_chaos.cli.history import PROBLEMS
-from meshkit_chaos.cli.history_options import placed
-from meshkit_chaos.cli.options import FORMAT, duration, json_text
+from meshkit_chaos.cli.history import EXIT_PROBLEMS
+from meshkit_chaos.cli.history_options import add_history_options
+from meshkit_chaos.cli.options import FORMAT, format_json, parse_duration_option
 from meshkit_chaos.errors import HistoryProblem, UsageError
-from meshkit_chaos.execution.reports import derived_documents
-from meshkit_chaos.history.current_project import this_project
+from meshkit_chaos.execution.reports import render_reports
+from meshkit_chaos.history.current_project import detect_project
 from meshkit_chaos.history.evidence_bundles import unpack_bundle, write_evidence
 from meshkit_chaos.history.file_store import FileStore
 from meshkit_chaos.history.git_branch_store import GitBranchStore
@@ -44,7 +44,7 @@ _REMOTE = click.argument("remote", metavar="REMOTE")
 
 @click.command("push", epilog="Example: meshkit-chaos history push git:origin#chaos-history")
 @_REMOTE
-@placed
+@add_history_options
 @FORMAT
 def push_command(remote: str, history: str, artifacts: str | None, form: str) -> int:
     """Upload the results that REMOTE does not have yet. REMOTE is a directory, s3://bucket/prefix or git:PATH-OR-URL#branch.
@@ -52,13 +52,13 @@ def push_command(remote: str, history: str, artifacts: str | None, form: str) ->
 
     A missing git branch is created as an orphan branch, separate from the source code. Concurrent pushes are safe.
     """
-    with open_history(history, artifacts=artifacts) as opened, _own_area(remote, opened, register=True) as shelf:
-        return _tell(push(opened, shelf), f"pushed to {shelf.where}", form)
+    with open_history(history, artifacts=artifacts) as opened, _open_project_area(remote, opened, register=True) as shelf:
+        return _print_transfer(push(opened, shelf), f"pushed to {shelf.where}", form)
 
 
 @click.command("pull", epilog="Example: meshkit-chaos history pull git:origin#chaos-history")
 @_REMOTE
-@placed
+@add_history_options
 @click.option(
     "--since",
     metavar="DURATION",
@@ -78,53 +78,64 @@ def pull_command(remote: str, history: str, artifacts: str | None, since: str | 
 
     An altered bundle is reported and rejected, and the rest is imported. The command then exits with code 2.
     """
-    with open_history(history, artifacts=artifacts, make=True) as opened, _own_area(remote, opened, register=False) as shelf:
-        oldest = opened.clock.wall_ns() - duration(since, option="--since").ns if since else 0
-        make = derived_documents if documents else no_documents
-        return _tell(pull(opened, shelf, since=oldest, documents=make), f"pulled from {shelf.where}", form)
+    with (
+        open_history(history, artifacts=artifacts, make=True) as opened,
+        _open_project_area(remote, opened, register=False) as shelf,
+    ):
+        oldest = opened.clock.wall_ns() - parse_duration_option(since, option="--since").ns if since else 0
+        make = render_reports if documents else no_documents
+        return _print_transfer(pull(opened, shelf, since=oldest, documents=make), f"pulled from {shelf.where}", form)
 
 
 @contextmanager
-def _own_area(remote: str, history: History, *, register: bool) -> Iterator[FileStore]:
+def _open_project_area(remote: str, history: History, *, register: bool) -> Iterator[FileStore]:
     """Open this project's area of a remote history store.
 
     With ``register``, as for a push, the project is registered in the remote. Otherwise, as for a pull, the local history
     records which area it reads.
     """
-    local = this_project()
-    with open_remote_store(remote) as shelf:
+    local = detect_project()
+    with open_remote_store(remote) as store:
         project = structs.replace(
-            local, host=isinstance(shelf, GitBranchStore) and normalise_repository_url(shelf.url) == local.repository
+            local, host=isinstance(store, GitBranchStore) and normalise_repository_url(store.url) == local.repository
         )
-        registered = projects_in_remote(shelf)
-        require_identity(project, registered, where=shelf.where, writes=register)
-        registered = register_in_remote(shelf, project) if register else registered
+        registered = projects_in_remote(store)
+        require_identity(project, registered, where=store.where, writes=register)
+        registered = register_in_remote(store, project) if register else registered
         if (area := area_of(project, registered)) == MAIN_AREA:
-            yield shelf
+            yield store
             return
         area = area or new_area_name(project)
         if not register and history.key_area == MAIN_AREA:
             register_in_index(history.database, structs.replace(local, remote_area=area))
-        yield RemoteArea(shelf, area)
+        yield RemoteArea(store, area)
 
 
-def _tell(moved: TransferReport, what: str, form: str) -> int:
+def _print_transfer(transferred: TransferReport, action: str, output_format: str) -> int:
     """Print what a push or pull transferred. Return exit code 2 if anything was rejected, and 0 otherwise."""
-    for name, why in moved.refused:
+    for name, why in transferred.refused:
         logger.warning(f"{name}: rejected: {why}")
-    if form == "json":
-        refused = [{"name": name, "why": why} for name, why in moved.refused]
-        told = {"invocations": moved.invocations, "marks": moved.marks, "deliveries": moved.deliveries, "logs": moved.logs}
-        click.echo(json_text({**told, "decisions": moved.decisions, "refused": refused}))
+    if output_format == "json":
+        rejected = [{"name": name, "why": why} for name, why in transferred.refused]
+        counts = {
+            "invocations": transferred.invocations,
+            "marks": transferred.marks,
+            "deliveries": transferred.deliveries,
+            "logs": transferred.logs,
+        }
+        click.echo(format_json({**counts, "decisions": transferred.decisions, "refused": rejected}))
     else:
-        records = f", {format_count(moved.deliveries, 'delivery record')}" if moved.deliveries else ""
-        records += f", {format_count(moved.decisions, 'decision')}" if moved.decisions else ""
-        records += f", logs of {moved.logs}" if moved.logs else ""
-        click.echo(f"{format_count(moved.invocations, 'invocation')} and {format_count(moved.marks, 'mark')}{records} {what}")
-    return PROBLEMS if moved.refused else 0
+        records = f", {format_count(transferred.deliveries, 'delivery record')}" if transferred.deliveries else ""
+        records += f", {format_count(transferred.decisions, 'decision')}" if transferred.decisions else ""
+        records += f", logs of {transferred.logs}" if transferred.logs else ""
+        click.echo(
+            f"{format_count(transferred.invocations, 'invocation')} and {format_count(transferred.marks, 'mark')}{records} "
+            f"{action}"
+        )
+    return EXIT_PROBLEMS if transferred.refused else 0
 
 
-def _logs(history: History, invocation: str) -> Mapping[str, bytes]:
+def _read_member_logs(history: History, invocation: str) -> Mapping[str, bytes]:
     """Return the stored member logs of an invocation, by file name.
 
     Missing logs are not an error. Altered logs are skipped with a warning, because logs are not part of the evidence.
@@ -140,7 +151,7 @@ def _logs(history: History, invocation: str) -> Mapping[str, bytes]:
 @click.command("export", epilog="Example: meshkit-chaos history export old-results 01KDVDNA006AZDBMR4JV1NWV0A")
 @click.argument("folder", metavar="DIR", type=click.Path(path_type=Path))
 @click.argument("names", metavar="[INVOCATION]...", nargs=-1)
-@placed
+@add_history_options
 @FORMAT
 def export_command(folder: Path, names: tuple[str, ...], history: str, artifacts: str | None, form: str) -> int:
     """Export stored results to DIR, with one directory for each INVOCATION (an execution of `meshkit-chaos run`). By default,
@@ -157,12 +168,12 @@ def export_command(folder: Path, names: tuple[str, ...], history: str, artifacts
             )
         for name in chosen:
             write_evidence(unpack_bundle(bundles[name], opened.store.read(bundles[name])), folder / name)
-            write_evidence(_logs(opened, name), folder / name)
+            write_evidence(_read_member_logs(opened, name), folder / name)
             for row in opened.documents(name):
                 of = row["digest"]
                 write_derived(folder / name / row["name"], opened.store.read(f"sha256/{of[:2]}/{of[2:]}"))
     if form == "json":
-        click.echo(json_text([str(folder / name) for name in chosen]))
+        click.echo(format_json([str(folder / name) for name in chosen]))
     else:
         click.echo(f"{format_count(len(chosen), 'invocation')} exported to {folder}")
     return 0

@@ -8,17 +8,17 @@ from typing import Final
 
 import click
 
-from meshkit_chaos.authoring.packs import Pack, pack_named, packs
-from meshkit_chaos.cli.options import FORMAT, json_text
+from meshkit_chaos.authoring.packs import Pack, find_pack, list_packs
+from meshkit_chaos.cli.options import FORMAT, format_json
 from meshkit_chaos.environments.kinds.process.member_specs import lab_folder
 from meshkit_chaos.errors import UsageError
 from meshkit_chaos.logs import logger
 
 _README: Final = "README.md"
-_LAB: Final = "etcd-lab.yaml"
-_SIMULATED: Final = "simulated-mesh.yaml"
-_MARK: Final = "ENVIRONMENT"
-_WRITTEN: Final = ("chaos-scenarios.yaml", "chaos-scenarios.test.yaml")
+_LAB_ENVIRONMENT: Final = "etcd-lab.yaml"
+_SIMULATED_ENVIRONMENT: Final = "simulated-mesh.yaml"
+_ENVIRONMENT_PLACEHOLDER: Final = "ENVIRONMENT"
+_STARTER_FILES: Final = ("chaos-scenarios.yaml", "chaos-scenarios.test.yaml")
 
 
 @click.command("init", epilog="Example: meshkit-chaos init chaos && cd chaos && meshkit-chaos test")
@@ -44,25 +44,27 @@ def init_command(folder: Path, simulated: bool, mesh: str | None, form: str) -> 
     No file is overwritten. If one already exists, the command names it and exits with code 4. An existing README.md is kept.
     """
     if mesh == "":
-        return _list(form)
+        return _print_packs(form)
     if mesh is not None:
         if simulated:
             raise UsageError("--simulated and --mesh cannot be used together", hint="use only one of them")
-        return _lay_down(pack_named(mesh), folder, form)
+        return _install_pack(find_pack(mesh), folder, form)
     lab = lab_folder() is not None and not simulated
-    environment = _LAB if lab else _SIMULATED
-    files = {name: _text("starter", name).replace(_MARK, environment) for name in _WRITTEN}
-    files[environment] = _text("demo" if lab else "starter", environment)
-    readme = _text("starter", _README).replace(_MARK, environment)
+    environment = _LAB_ENVIRONMENT if lab else _SIMULATED_ENVIRONMENT
+    files = {
+        name: _read_bundled_file("starter", name).replace(_ENVIRONMENT_PLACEHOLDER, environment) for name in _STARTER_FILES
+    }
+    files[environment] = _read_bundled_file("demo" if lab else "starter", environment)
+    readme = _read_bundled_file("starter", _README).replace(_ENVIRONMENT_PLACEHOLDER, environment)
     files[_README] = readme
-    return _written_all(folder, files, form, "meshkit-chaos test && meshkit-chaos run")
+    return _create_project_files(folder, files, form, "meshkit-chaos test && meshkit-chaos run")
 
 
-def _list(form: str) -> int:
+def _print_packs(output_format: str) -> int:
     """Print the name and description of each available pack, and return 0."""
-    known = packs()
-    if form == "json":
-        click.echo(json_text([{"name": pack.name, "about": pack.about} for pack in known]))
+    known = list_packs()
+    if output_format == "json":
+        click.echo(format_json([{"name": pack.name, "about": pack.about} for pack in known]))
     else:
         width = max(len(pack.name) for pack in known)
         click.echo("\n".join(f"{pack.name:{width}}  {pack.about}" for pack in known))
@@ -70,44 +72,44 @@ def _list(form: str) -> int:
     return 0
 
 
-def _lay_down(pack: Pack, folder: Path, form: str) -> int:
+def _install_pack(pack: Pack, folder: Path, output_format: str) -> int:
     """Write the files of a pack into ``folder``, print their paths, and return 0."""
-    return _written_all(folder, pack.files(), form, "meshkit-chaos run --tag smoke")
+    return _create_project_files(folder, pack.read_files(), output_format, "meshkit-chaos run --tag smoke")
 
 
-def _written_all(folder: Path, files: dict[str, str], form: str, then: str) -> int:
+def _create_project_files(folder: Path, files: dict[str, str], output_format: str, next_command: str) -> int:
     """Write the files into ``folder``, print their paths and the command to run next, and return 0.
 
     An existing README is kept. Raises UsageError if any other file already exists.
     """
-    _refuse(folder, tuple(name for name in files if name != _README))
+    _check_no_overwrite(folder, tuple(name for name in files if name != _README))
     if (folder / _README).exists():
         del files[_README]
-    _write(folder, files)
+    _write_new_files(folder, files)
     written = [str(folder / name) for name in files]
-    click.echo(json_text(written) if form == "json" else "\n".join(written))
-    logger.info(f"next: {f'cd {folder} && ' if folder != Path() else ''}{then}")
+    click.echo(format_json(written) if output_format == "json" else "\n".join(written))
+    logger.info(f"next: {f'cd {folder} && ' if folder != Path() else ''}{next_command}")
     return 0
 
 
-def _text(folder: str, name: str) -> str:
+def _read_bundled_file(folder: str, name: str) -> str:
     """Return the text of a data file that is shipped inside the ``meshkit_chaos`` package."""
     return (importlib.resources.files("meshkit_chaos") / folder / name).read_text(encoding="utf-8")
 
 
-def _refuse(folder: Path, names: tuple[str, ...]) -> None:
+def _check_no_overwrite(folder: Path, names: tuple[str, ...]) -> None:
     """Raise UsageError if ``folder`` is a file, or already contains one of the named files."""
     if folder.exists() and not folder.is_dir():
         raise UsageError(f"{folder} is a file; expected a directory", hint="choose another path")
-    taken = [str(folder / name) for name in names if (folder / name).exists() or (folder / name).is_symlink()]
-    if taken:
+    existing = [str(folder / name) for name in names if (folder / name).exists() or (folder / name).is_symlink()]
+    if existing:
         raise UsageError(
-            f"nothing was written: {', '.join(taken)} would be overwritten",
+            f"nothing was written: {', '.join(existing)} would be overwritten",
             hint="choose another directory, or add a scenario with `meshkit-chaos new`",
         )
 
 
-def _write(folder: Path, files: dict[str, str]) -> None:
+def _write_new_files(folder: Path, files: dict[str, str]) -> None:
     """Create the files in ``folder``, given their text by relative path. Raises UsageError if one cannot be created."""
     try:
         folder.mkdir(parents=True, exist_ok=True)

@@ -10,11 +10,11 @@ from meshkit_chaos.campaign.campaign import write_verdict
 from meshkit_chaos.campaign.invocation_log import LOG
 from meshkit_chaos.campaign.results import read_results
 from meshkit_chaos.cli.options import FORMAT
-from meshkit_chaos.cli.verdict_output import show
+from meshkit_chaos.cli.verdict_output import print_verdict
 from meshkit_chaos.errors import UsageError
 from meshkit_chaos.execution.reports import ReportedResults, report_results, rewrite_verdicts
 from meshkit_chaos.exit_status import note_results_directory
-from meshkit_chaos.input_files import load_alone
+from meshkit_chaos.input_files import load_scenarios_alone
 from meshkit_chaos.journal.record_reader import read_record
 from meshkit_chaos.judge.exit_code import exit_code
 from meshkit_chaos.judge.judge import judge
@@ -22,11 +22,11 @@ from meshkit_chaos.judge.verdict import Verdict
 from meshkit_chaos.report.verdict_json import encode_verdict
 from meshkit_chaos.scenario.model import ScenarioFile
 
-_PLACE = click.argument("place", metavar="RUN", type=click.Path(path_type=Path))
+_RUN_ARGUMENT = click.argument("place", metavar="RUN", type=click.Path(path_type=Path))
 
 
 @click.command("judge", epilog="Example: meshkit-chaos judge chaos-results/20260101-020000 --file changed.yaml")
-@_PLACE
+@_RUN_ARGUMENT
 @click.option(
     "--file",
     "-f",
@@ -41,27 +41,29 @@ def judge_command(place: Path, file: Path | None, form: str) -> int:
 
     With --file, the thresholds come from that file. The result is then marked as a what-if, and is not stored.
     """
-    changed = load_alone(file) if file else None
+    changed = load_scenarios_alone(file) if file else None
     note_results_directory(place)
     if (place / LOG).is_file():
         results = read_results(place, what_if=changed)
         if not results.verdict.what_if:
             rewrite_verdicts(place, results)
-        return show(ReportedResults(out=place, results=results), form=form)
+        return print_verdict(ReportedResults(out=place, results=results), output_format=form)
     return _judge_run(place, changed, form)
 
 
-def _judge_run(place: Path, changed: ScenarioFile | None, form: str) -> int:
+def _judge_run(run_dir: Path, what_if_file: ScenarioFile | None, output_format: str) -> int:
     """Evaluate one stored run again, print its verdict, and return the exit code.
 
     With ``what_if_file``, the thresholds come from that file, and a what-if verdict is not saved. Raises UsageError if the file
     lacks the scenario or changes its steps.
     """
-    record = read_record(place)
+    record = read_record(run_dir)
     recorded = record.started.plan.scenario.id if record.started else ""
-    scenario = next((item for item in changed.scenarios if item.id == recorded), None) if changed else None
-    if changed and scenario is None:
-        raise UsageError(f"{changed.path} has no scenario {recorded!r}", hint="the file must contain the scenario that was run")
+    scenario = next((item for item in what_if_file.scenarios if item.id == recorded), None) if what_if_file else None
+    if what_if_file and scenario is None:
+        raise UsageError(
+            f"{what_if_file.path} has no scenario {recorded!r}", hint="the file must contain the scenario that was run"
+        )
     if scenario is not None and record.started is not None and scenario.steps != record.started.plan.scenario.steps:
         raise UsageError(
             f"the steps of scenario {recorded} in the file differ from the steps that were run",
@@ -69,12 +71,12 @@ def _judge_run(place: Path, changed: ScenarioFile | None, form: str) -> int:
         )
     verdict = judge(record, scenario=scenario)
     if not verdict.what_if:
-        write_verdict(place, verdict)
-    click.echo(encode_verdict(verdict) if form == "json" else _told(verdict), nl=form != "json")
+        write_verdict(run_dir, verdict)
+    click.echo(encode_verdict(verdict) if output_format == "json" else _format_verdict(verdict), nl=output_format != "json")
     return exit_code(verdict)
 
 
-def _told(verdict: Verdict) -> str:
+def _format_verdict(verdict: Verdict) -> str:
     """Format a run's verdict and findings as text."""
     what_if = " (what-if: evaluated with different thresholds)" if verdict.what_if else ""
     lines = [f"{verdict.scenario}: {verdict.verdict}{what_if}; {verdict.outcome}, environment {verdict.environment}"]
@@ -90,4 +92,4 @@ def _told(verdict: Verdict) -> str:
 def report_command(place: Path, form: str) -> int:
     """Regenerate the reports in a results directory from its records: verdict.json, junit.xml, summary.md and report.html."""
     note_results_directory(place)
-    return show(report_results(place), form=form)
+    return print_verdict(report_results(place), output_format=form)

@@ -9,8 +9,8 @@ import click
 
 from meshkit_chaos.authoring.lint import lint_files
 from meshkit_chaos.cli.app import USAGE
-from meshkit_chaos.cli.ci_log_sanitizer import print_commands
-from meshkit_chaos.cli.options import json_text
+from meshkit_chaos.cli.ci_log_sanitizer import print_ci_commands
+from meshkit_chaos.cli.options import format_json
 from meshkit_chaos.config.problem_formatting import github_annotations, render_problems
 from meshkit_chaos.logs import logger
 from meshkit_chaos.text_formatting import format_count
@@ -55,9 +55,9 @@ def lint_command(
     problems, sources = lint_files(files, environment=environment, exposition=exposition, live=live, target=target)
     match form:
         case "json":
-            click.echo(json_text([dataclasses.asdict(problem) for problem in problems]))
+            click.echo(format_json([dataclasses.asdict(problem) for problem in problems]))
         case "github":
-            print_commands(github_annotations(problems))
+            print_ci_commands(github_annotations(problems))
         case _:
             click.echo(render_problems(problems, sources), nl=False)
     errors = sum(problem.severity == "error" for problem in problems)

@@ -7,12 +7,12 @@ from pathlib import Path
 
 import click
 
-from meshkit_chaos.campaign.scenario_selection import select
+from meshkit_chaos.campaign.scenario_selection import select_scenarios
 from meshkit_chaos.cli.command_group import CommandGroup
-from meshkit_chaos.cli.options import FILE, FORMAT, TAGS, json_text
+from meshkit_chaos.cli.options import FILE, FORMAT, TAGS, format_json
 from meshkit_chaos.entry_points import installed_plugins
 from meshkit_chaos.faults import CATALOGUE
-from meshkit_chaos.input_files import load_checked
+from meshkit_chaos.input_files import load_checked_scenarios
 from meshkit_chaos.logs import logger
 from meshkit_chaos.plan import fault_steps
 from meshkit_chaos.report.text_escaping import one_line
@@ -43,7 +43,7 @@ def faults_command(form: str) -> int:
     for kind, package in installed_plugins("faults", built_in=set(CATALOGUE)).items():
         faults.append({"kind": kind, "summary": "", "parameters": [], "plugin": package})
         rows.append((kind, f"From the plug-in {package}."))
-    click.echo(json_text(faults) if form == "json" else _columns(rows))
+    click.echo(format_json(faults) if form == "json" else _format_table(rows))
     return 0
 
 
@@ -56,7 +56,7 @@ def scenarios_command(selection: tuple[str, ...], file: Path, tags: tuple[str, .
     """List the scenarios that `run` would select, with their faults, tags and titles. SELECTION is a list of ids or globs, by
     default all scenarios.
     """
-    chosen = select(load_checked(file).scenarios, patterns=selection, tags=tags)
+    chosen = select_scenarios(load_checked_scenarios(file).scenarios, patterns=selection, tags=tags)
     faults = {scenario.id: list(dict.fromkeys(step.fault for step in fault_steps(scenario.steps))) for scenario in chosen}
     if form == "json":
         data = [
@@ -71,16 +71,16 @@ def scenarios_command(selection: tuple[str, ...], file: Path, tags: tuple[str, .
             }
             for scenario in chosen
         ]
-        click.echo(json_text(data))
+        click.echo(format_json(data))
     elif chosen:
         rows = [(one.id, ",".join(faults[one.id]) or "-", ",".join(one.tags) or "-", one_line(one.title)) for one in chosen]
-        click.echo(_columns([("ID", "FAULTS", "TAGS", "TITLE"), *rows]))
+        click.echo(_format_table([("ID", "FAULTS", "TAGS", "TITLE"), *rows]))
     else:
         logger.warning("no scenario was selected")
     return 0
 
 
-def _columns(rows: Sequence[Sequence[str]]) -> str:
+def _format_table(rows: Sequence[Sequence[str]]) -> str:
     """Format rows as a text table with left-aligned columns."""
     widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
     return "\n".join("  ".join(map(str.ljust, row, widths)).rstrip() for row in rows)

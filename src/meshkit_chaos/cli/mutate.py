@@ -9,9 +9,9 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from meshkit_chaos.campaign.campaign import RUNS
-from meshkit_chaos.cli.options import FORMAT, json_text
+from meshkit_chaos.cli.options import FORMAT, format_json
 from meshkit_chaos.errors import UsageError
-from meshkit_chaos.input_files import load_alone
+from meshkit_chaos.input_files import load_scenarios_alone
 from meshkit_chaos.journal.record_reader import read_record
 from meshkit_chaos.journal.store import JOURNAL
 from meshkit_chaos.judge.objective_mutations import MUTATIONS, Mutant, evaluate_mutants
@@ -46,44 +46,46 @@ def mutate_command(place: Path, file: Path | None, form: str) -> int:
     Exits with code 0 if no objective passed with the altered samples, 1 if one still passed, and 2 if no objective had
     passed in the original run.
     """
-    changed = load_alone(file) if file else None
+    changed = load_scenarios_alone(file) if file else None
     told: list[dict[str, Any]] = []
-    for folder in _runs(place):
+    for folder in _find_run_directories(place):
         record = read_record(folder)
         if record.started is not None and record.started.control:
             continue  # a control run has no fault for an objective to detect
-        scenario = _scenario(record, changed)
+        scenario = _find_recorded_scenario(record, changed)
         name = record.started.plan.scenario.id if record.started else folder.name
-        told += [_told(folder, name, mutant) for mutant in evaluate_mutants(record, scenario=scenario)]
-    click.echo(json_text({"mutants": told}) if form == "json" else "\n".join(_lines(told)))
-    return _concluded(told)
+        told += [_serialize_mutant(folder, name, mutant) for mutant in evaluate_mutants(record, scenario=scenario)]
+    click.echo(format_json({"mutants": told}) if form == "json" else "\n".join(_format_results(told)))
+    return _summarize_results(told)
 
 
-def _runs(place: Path) -> list[Path]:
+def _find_run_directories(path: Path) -> list[Path]:
     """Return ``path`` if it is a run directory, or else the run directories in it. Raises UsageError if there are none."""
-    if (place / JOURNAL).is_file():
-        return [place]
-    found = [journal.parent for journal in sorted((place / RUNS).glob(f"*/*/{JOURNAL}"))]
+    if (path / JOURNAL).is_file():
+        return [path]
+    found = [journal.parent for journal in sorted((path / RUNS).glob(f"*/*/{JOURNAL}"))]
     if not found:
-        raise UsageError(f"{place} contains no recorded runs", hint="pass a directory that `meshkit-chaos run` wrote")
+        raise UsageError(f"{path} contains no recorded runs", hint="pass a directory that `meshkit-chaos run` wrote")
     return found
 
 
-def _scenario(record: Record, changed: ScenarioFile | None) -> Scenario | None:
+def _find_recorded_scenario(record: Record, scenario_file: ScenarioFile | None) -> Scenario | None:
     """Return the version of the recorded run's scenario in ``scenario_file``.
 
     Return None if there is no file or the run never started. Raises UsageError if the file lacks the scenario.
     """
-    if changed is None or record.started is None:
+    if scenario_file is None or record.started is None:
         return None
     wanted = record.started.plan.scenario.id
-    found = next((scenario for scenario in changed.scenarios if scenario.id == wanted), None)
+    found = next((scenario for scenario in scenario_file.scenarios if scenario.id == wanted), None)
     if found is None:
-        raise UsageError(f"{changed.path} has no scenario {wanted!r}", hint="the file must contain the scenario that was run")
+        raise UsageError(
+            f"{scenario_file.path} has no scenario {wanted!r}", hint="the file must contain the scenario that was run"
+        )
     return found
 
 
-def _told(folder: Path, scenario: str, mutant: Mutant) -> dict[str, Any]:
+def _serialize_mutant(folder: Path, scenario: str, mutant: Mutant) -> dict[str, Any]:
     """Return the JSON object for the result of one mutation of the run in ``folder``."""
     return {
         "run": str(folder),
@@ -97,34 +99,35 @@ def _told(folder: Path, scenario: str, mutant: Mutant) -> dict[str, Any]:
     }
 
 
-def _lines(told: list[dict[str, Any]]) -> Iterator[str]:
+def _format_results(results: list[dict[str, Any]]) -> Iterator[str]:
     """Yield the text report of the mutation results, grouped by run and objective."""
-    for scenario, run in dict.fromkeys((mutant["scenario"], mutant["run"]) for mutant in told):
+    for scenario, run in dict.fromkeys((mutant["scenario"], mutant["run"]) for mutant in results):
         yield f"{scenario}  ({run})"
-        mine = [mutant for mutant in told if mutant["run"] == run]
-        for objective in dict.fromkeys(mutant["objective"] for mutant in mine):
+        run_results = [mutant for mutant in results if mutant["run"] == run]
+        for objective in dict.fromkeys(mutant["objective"] for mutant in run_results):
             yield f"  {objective}"
-            for mutant in (one for one in mine if one["objective"] == objective):
-                yield f"    {_sign(mutant)} {mutant['mutation']:<15} {mutant['verdict']:<12} {_remark(mutant)}".rstrip()
+            for mutant in (one for one in run_results if one["objective"] == objective):
+                columns = f"{mutant['mutation']:<15} {mutant['verdict']:<12} {_explain_pass(mutant)}"
+                yield f"    {_get_symbol(mutant)} {columns}".rstrip()
 
 
-def _sign(mutant: dict[str, Any]) -> str:
+def _get_symbol(mutant: dict[str, Any]) -> str:
     """Return a mutant's symbol: ✗ if it went undetected, · if it passed as allowed, and ✓ if it was detected."""
     return "✗" if mutant["survives"] else "·" if mutant["verdict"] == "pass" else "✓"
 
 
-def _remark(mutant: dict[str, Any]) -> str:
+def _explain_pass(mutant: dict[str, Any]) -> str:
     """Explain why the objective passed despite the mutation. Return an empty string if it did not pass."""
     if mutant["survives"]:
         return f"still passes although {MUTATIONS[mutant['mutation']]}: {mutant['sentence']}"
     return "as the objective allows" if mutant["verdict"] == "pass" else ""
 
 
-def _concluded(told: list[dict[str, Any]]) -> int:
+def _summarize_results(results: list[dict[str, Any]]) -> int:
     """Log a summary of the mutations. Return exit code 1 if one went undetected, 2 if none was tested, and otherwise 0."""
-    if not told:
+    if not results:
         logger.warning("nothing was tested, because no key objective passed in the original run")
         return NOTHING
-    green = [mutant for mutant in told if mutant["survives"]]
-    logger.info(f"{format_count(len(told), 'distortion')}, {len(green)} not detected")
-    return SURVIVED if green else 0
+    survivors = [mutant for mutant in results if mutant["survives"]]
+    logger.info(f"{format_count(len(results), 'distortion')}, {len(survivors)} not detected")
+    return SURVIVED if survivors else 0

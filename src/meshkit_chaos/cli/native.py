@@ -9,9 +9,9 @@ import click
 
 from meshkit_chaos.cli.command_group import CommandGroup
 from meshkit_chaos.cli.history_options import HISTORY
-from meshkit_chaos.cli.options import ALLOW, FORMAT, VARS, json_text, pairs
+from meshkit_chaos.cli.options import ALLOW, FORMAT, VARS, format_json, parse_key_values
 from meshkit_chaos.errors import UsageError
-from meshkit_chaos.execution.native_builds import BUILD_RESULT, build_binaries, read_built
+from meshkit_chaos.execution.native_builds import BUILD_RESULT_FILE, build_binaries, read_build_report
 from meshkit_chaos.json_codec import to_plain_data
 from meshkit_chaos.logs import logger
 from meshkit_chaos.text_formatting import format_count
@@ -20,8 +20,8 @@ if TYPE_CHECKING:
     from meshkit_chaos.journal.binary_facts import BinaryFacts
     from meshkit_chaos.scenario.environment import NativeRequirement
 
-REFUSED: Final = 1
-NOTHING_SHOWN: Final = 2
+EXIT_REJECTED: Final = 1
+EXIT_NOTHING_COMPARED: Final = 2
 
 
 @click.group("native", cls=CommandGroup, epilog="Example: meshkit-chaos native verify out/meshkit")
@@ -63,11 +63,13 @@ def verify_command(
     ]
     if form == "json":
         click.echo(
-            json_text([{**to_plain_data(facts), "accepted": not against, "against": list(against)} for facts, against in found])
+            format_json(
+                [{**to_plain_data(facts), "accepted": not against, "against": list(against)} for facts, against in found]
+            )
         )
     else:
         click.echo("\n".join(format_verification(facts, against) for facts, against in found))
-    return REFUSED if any(against for _, against in found) else 0
+    return EXIT_REJECTED if any(against for _, against in found) else 0
 
 
 @native_command.command("build", epilog="Example: meshkit-chaos native build --env etcd-load.yaml --out built --allow-commands")
@@ -107,16 +109,16 @@ def build_command(
     Exits with code 0 if every binary meets the environment's requirements, and 1 otherwise.
     """
     from meshkit_chaos.durable_files import write_durably  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.input_files import load_environment_alone  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.input_files import load_environment_file  # noqa: PLC0415  # start-up time
     from meshkit_chaos.report.binary_builds import build_junit, format_build_report  # noqa: PLC0415  # start-up time
 
-    described = load_environment_alone(environment)
-    report = build_binaries(described, names, out=out, variables=pairs(given, option="--var"), allow_commands=allow)
+    described = load_environment_file(environment)
+    report = build_binaries(described, names, out=out, variables=parse_key_values(given, option="--var"), allow_commands=allow)
     if junit is not None:
         junit.parent.mkdir(parents=True, exist_ok=True)
         write_durably(junit, build_junit(report))
-    click.echo(json_text(to_plain_data(report)) if form == "json" else format_build_report(report))
-    return 0 if report.ok else REFUSED
+    click.echo(format_json(to_plain_data(report)) if form == "json" else format_build_report(report))
+    return 0 if report.ok else EXIT_REJECTED
 
 
 @native_command.command("compare", epilog="Example: meshkit-chaos native compare version=1.4.1 native-build --max-growth 10%")
@@ -142,46 +144,46 @@ def compare_command(then: str, now: str, history: str, max_growth: str | None, f
         limit = Ratio.parse(max_growth).value if max_growth is not None else None
     except ValueError as error:
         raise UsageError(f"--max-growth: {error}", hint="write --max-growth 10%") from error
-    before, after = _binaries_of(then, history), _binaries_of(now, history)
+    before, after = _load_binary_facts(then, history), _load_binary_facts(now, history)
     if len(before) == len(after) == 1:  # compare two single files even if their names differ
         before = dict(zip(after, before.values(), strict=True))
     names = dict.fromkeys((*before, *after))
     found = [compare(name, before.get(name), after.get(name)) for name in names]
     if form == "json":
-        click.echo(json_text(to_plain_data(found)))
+        click.echo(format_json(to_plain_data(found)))
     elif found:
         click.echo(format_binary_differences(found))
     if not found:
         logger.warning("there is no binary on either side")
-        return NOTHING_SHOWN
+        return EXIT_NOTHING_COMPARED
     grown = [one.name for one in found if limit is not None and one.growth is not None and one.growth > limit]
     for name in grown:
         logger.warning(f"{name} grew by more than {max_growth}")
-    return REFUSED if grown or any(one.worse for one in found) else 0
+    return EXIT_REJECTED if grown or any(one.worse for one in found) else 0
 
 
-def _binaries_of(given: str, history: str) -> dict[str, BinaryFacts | None]:
+def _load_binary_facts(source: str, history: str) -> dict[str, BinaryFacts | None]:
     """Return the properties of binaries by name, from a binary, a ``native build`` result or a subject label KEY=VALUE."""
     from meshkit_chaos.native.verify import verify  # noqa: PLC0415  # start-up time
 
-    path = Path(given)
-    if "=" in given and not path.exists():
-        return _released(given, history)
-    document = path / BUILD_RESULT if path.is_dir() else path
-    if document.suffix != ".json":
-        return {document.name: verify(document)}
-    return {one.name: one.facts for one in read_built(document).binaries}
+    path = Path(source)
+    if "=" in source and not path.exists():
+        return _load_binaries_from_history(source, history)
+    file = path / BUILD_RESULT_FILE if path.is_dir() else path
+    if file.suffix != ".json":
+        return {file.name: verify(file)}
+    return {one.name: one.facts for one in read_build_report(file).binaries}
 
 
-def _released(subject: str, history: str) -> dict[str, BinaryFacts | None]:
+def _load_binaries_from_history(subject: str, history: str) -> dict[str, BinaryFacts | None]:
     """Return the binaries of the newest run that has the subject label and recorded any. Raises UsageError if none did."""
     from meshkit_chaos.history.data_model import ResultQuery  # noqa: PLC0415  # start-up time
     from meshkit_chaos.history.project_history import open_history  # noqa: PLC0415  # start-up time
 
     with open_history(history) as reader:
-        results = reader.results(ResultQuery(subject=pairs([subject], option="THEN and NOW")))
-    told = [run.executables for result in results for run in result.runs if run.executables]
-    if not told:
+        results = reader.results(ResultQuery(subject=parse_key_values([subject], option="THEN and NOW")))
+    recorded = [run.executables for result in results for run in result.runs if run.executables]
+    if not recorded:
         raise UsageError(
             f"the history has {format_count(len(results), 'result')} for {subject}, but none of them recorded which "
             "binaries were "
@@ -189,4 +191,4 @@ def _released(subject: str, history: str) -> dict[str, BinaryFacts | None]:
             hint="binaries are recorded only if the environment file has a `binaries` section; `history list` shows the "
             "stored runs",
         )
-    return {facts.name: facts for facts in told[0]}
+    return {facts.name: facts for facts in recorded[0]}

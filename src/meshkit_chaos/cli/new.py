@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Final, TypeVar
 import click
 
 from meshkit_chaos.authoring.new_scenario import append_scenario, read_scenario_file, write_with_tests
-from meshkit_chaos.cli.options import duration
+from meshkit_chaos.cli.options import parse_duration_option
 from meshkit_chaos.errors import UsageError
 from meshkit_chaos.input_files import SCENARIOS
 from meshkit_chaos.slo.objective import OBJECTIVE_TYPES
@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     from meshkit_chaos.slo import Duration
 
 T = TypeVar("T")
-_HOLD: Final = "4s"
+_MIN_DEFAULT_HOLD: Final = "4s"
 
 
 @click.command(
@@ -59,7 +59,8 @@ _HOLD: Final = "4s"
 @click.option(
     "--hold",
     metavar="DURATION",
-    help=f"How long the fault stays active.  [default: 1s more than the longest recovery limit, and at least {_HOLD}]",
+    help=f"How long the fault stays active.  [default: 1s more than the longest recovery limit, and at least "
+    f"{_MIN_DEFAULT_HOLD}]",
 )
 @click.option(
     "--title",
@@ -103,32 +104,32 @@ def new_command(
 
     text, existing, described = read_scenario_file(file, environment)
     ids = [scenario.id for scenario in existing]
-    target = _read("--target", lambda: sketching.parse_target(targets))
-    kind = _read("--fault", lambda: sketching.validate_fault_name(fault))
-    demands = _demands(slos, existing, text)
+    target = _parse_option("--target", lambda: sketching.parse_target(targets))
+    kind = _parse_option("--fault", lambda: sketching.validate_fault_name(fault))
+    demands = _parse_objectives(slos, existing, text)
     sketch = sketching.ScenarioSketch(
-        id=_read("ID", lambda: sketching.validate_new_scenario_id(name, ids)),
+        id=_parse_option("ID", lambda: sketching.validate_new_scenario_id(name, ids)),
         title=title or f"After {kind} of {', '.join(targets)}: {'; '.join(slos)}",
         fault=kind,
         target=target,
-        hold=_hold(kind, hold, demands),
+        hold=_choose_hold(kind, hold, demands),
         objectives=demands,
-        parameters=_read("--with", lambda: sketching.parse_fault_parameters(given)),
+        parameters=_parse_option("--with", lambda: sketching.parse_fault_parameters(given)),
     )
     text, scenario = append_scenario(sketch, file, text, described)
     write_with_tests(file, text, scenario, described)
     return 0
 
 
-def _read(option: str, read: Callable[[], T]) -> T:
+def _parse_option(option: str, parse: Callable[[], T]) -> T:
     """Return the result of ``parse``, converting a ValueError into a UsageError that names the option."""
     try:
-        return read()
+        return parse()
     except ValueError as error:
         raise UsageError(f"{option}: {error}") from None
 
 
-def _hold(kind: str, given: str | None, demands: Sequence[ObjectiveSketch]) -> Duration | None:
+def _choose_hold(kind: str, hold_option: str | None, objectives: Sequence[ObjectiveSketch]) -> Duration | None:
     """Return how long the fault stays active: the ``--hold`` value, a default, or None for a momentary fault.
 
     The default outlasts every ``converge`` limit. Otherwise the revert could end the outage and cause a pass.
@@ -136,29 +137,29 @@ def _hold(kind: str, given: str | None, demands: Sequence[ObjectiveSketch]) -> D
     from meshkit_chaos.faults import CATALOGUE  # noqa: PLC0415  # start-up time
     from meshkit_chaos.slo import Duration  # noqa: PLC0415  # start-up time
 
-    if given is None and CATALOGUE[kind].momentary:
+    if hold_option is None and CATALOGUE[kind].momentary:
         return None
-    if given is not None:
-        return duration(given, option="--hold")
+    if hold_option is not None:
+        return parse_duration_option(hold_option, option="--hold")
     limits = [
         one.within.ns + 10**9
-        for one in demands
+        for one in objectives
         if OBJECTIVE_TYPES[one.form].starts_at == "injection" and one.within is not None
     ]
-    return Duration(max([Duration.parse(_HOLD).ns, *limits]))
+    return Duration(max([Duration.parse(_MIN_DEFAULT_HOLD).ns, *limits]))
 
 
-def _demands(slos: Sequence[str], existing: Sequence[Scenario], text: str) -> tuple[ObjectiveSketch, ...]:
+def _parse_objectives(slos: Sequence[str], existing: Sequence[Scenario], file_text: str) -> tuple[ObjectiveSketch, ...]:
     """Parse the ``--slo`` options, which may refer to indicators of the scenario file or of an earlier ``--slo``."""
     from meshkit_chaos.config.yaml_insertion import keys_at  # noqa: PLC0415  # start-up time
     from meshkit_chaos.scenario.new_scenario_text import parse_objective  # noqa: PLC0415  # start-up time
 
     used = {indicator.name: indicator for scenario in existing for indicator in scenario.indicators}
-    known = {name: (used[name].query, used[name].band) if name in used else None for name in keys_at(text, "indicators")}
-    demands = []
+    known = {name: (used[name].query, used[name].band) if name in used else None for name in keys_at(file_text, "indicators")}
+    objectives = []
     for slo in slos:
-        demand = _read("--slo", lambda slo=slo: parse_objective(slo, known))  # type: ignore[misc]  # the default argument binds the loop variable
-        if demand.query is not None and demand.band is not None:
-            known[demand.indicator] = (demand.query, demand.band)
-        demands.append(demand)
-    return tuple(demands)
+        objective = _parse_option("--slo", lambda slo=slo: parse_objective(slo, known))  # type: ignore[misc]  # the default argument binds the loop variable
+        if objective.query is not None and objective.band is not None:
+            known[objective.indicator] = (objective.query, objective.band)
+        objectives.append(objective)
+    return tuple(objectives)

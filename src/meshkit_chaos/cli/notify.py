@@ -10,23 +10,23 @@ from typing import TYPE_CHECKING, Final
 import click
 
 from meshkit_chaos.cli.app import USAGE
-from meshkit_chaos.cli.ci_log_sanitizer import print_commands
+from meshkit_chaos.cli.ci_log_sanitizer import print_ci_commands
 from meshkit_chaos.cli.command_group import CommandGroup
-from meshkit_chaos.cli.history_options import placed
-from meshkit_chaos.cli.notify_options import ROUTES_OPTION, UNDELIVERED, entry_data
-from meshkit_chaos.cli.options import FORMAT, json_text
+from meshkit_chaos.cli.history_options import add_history_options
+from meshkit_chaos.cli.notify_options import EXIT_UNDELIVERED, ROUTES_OPTION, serialize_outbox_entry
+from meshkit_chaos.cli.options import FORMAT, format_json
 from meshkit_chaos.errors import UsageError
 from meshkit_chaos.history.project_history import open_history
-from meshkit_chaos.input_files import labels_beside, read_document
+from meshkit_chaos.input_files import load_sibling_labels, read_document
 from meshkit_chaos.logs import logger
-from meshkit_chaos.notify.flush_outbox import keep_records
+from meshkit_chaos.notify.flush_outbox import store_delivery_records
 from meshkit_chaos.text_formatting import format_count
 
 if TYPE_CHECKING:
     from meshkit_chaos.notify.outbox import OutboxRow, Resolution
 
 
-class _Group(CommandGroup):
+class _NotifyGroup(CommandGroup):
     """The ``notify`` command group, which imports the subcommands of other modules on demand."""
 
     _more: Final = {
@@ -48,7 +48,7 @@ class _Group(CommandGroup):
         return command
 
 
-@click.group("notify", cls=_Group, epilog="Example: meshkit-chaos notify send results --routes chaos-notify.yaml")
+@click.group("notify", cls=_NotifyGroup, epilog="Example: meshkit-chaos notify send results --routes chaos-notify.yaml")
 def notify_command() -> None:
     """Send notifications and open tickets, as configured in the routes file. Each message is sent once, and undelivered
     messages are kept for a retry.
@@ -56,7 +56,7 @@ def notify_command() -> None:
 
 
 @notify_command.command("status", epilog="Example: meshkit-chaos notify status --all")
-@placed
+@add_history_options
 @click.option("--all", "every", is_flag=True, help="Also list messages that were delivered, replaced or given up.")
 @FORMAT
 def status_command(history: str, artifacts: str | None, every: bool, form: str) -> int:
@@ -72,16 +72,16 @@ def status_command(history: str, artifacts: str | None, every: bool, form: str) 
     shown = [one for one in entries if every or one.needs_attention(now) or one.delivery.state == "pending"]
     wrong = sum(one.needs_attention(now) for one in entries)
     if form == "json":
-        click.echo(json_text([entry_data(one, now) for one in shown]))
+        click.echo(format_json([serialize_outbox_entry(one, now) for one in shown]))
     else:
-        for line in _lines(shown):
+        for line in _format_outbox_table(shown):
             click.echo(line)
         delivered = sum(one.delivery.state == "delivered" for one in entries)
         logger.info(f"{delivered} delivered, {format_count(len(shown), 'row')} shown, {wrong} overdue, uncertain or failed")
-    return UNDELIVERED if wrong else 0
+    return EXIT_UNDELIVERED if wrong else 0
 
 
-def _lines(entries: list[OutboxRow]) -> list[str]:
+def _format_outbox_table(entries: list[OutboxRow]) -> list[str]:
     """Return the lines of a table of outbox messages and their delivery states."""
     from meshkit_chaos.report.history_text import align_columns, format_utc_minute  # noqa: PLC0415  # start-up time
 
@@ -98,13 +98,13 @@ def _lines(entries: list[OutboxRow]) -> list[str]:
         )
         for one in entries
     ]
-    head = ("when (UTC)", "state", "channel", "occasion", "tried", "title", "key", "why")
-    return align_columns([head, *rows]) if rows else []
+    header = ("when (UTC)", "state", "channel", "occasion", "tried", "title", "key", "why")
+    return align_columns([header, *rows]) if rows else []
 
 
 @notify_command.command("resolve", epilog="Example: meshkit-chaos notify resolve v1:9f2c01 --sent")
 @click.argument("key")
-@placed
+@add_history_options
 @click.option("--sent", "how", flag_value="sent", help="Mark the message as delivered, so that it is never sent again.")
 @click.option(
     "--again",
@@ -130,15 +130,15 @@ def resolve_command(
     if reference and how != "sent":
         raise UsageError("--reference needs --sent")
     with open_history(history, artifacts=artifacts) as opened:
-        later = Outbox(opened.database).resolve(key, how, by=by or _user(), reference=reference)
-        keep_records(opened, frozenset({key}))
+        later = Outbox(opened.database).resolve(key, how, by=by or _get_user_name(), reference=reference)
+        store_delivery_records(opened, frozenset({key}))
     again = f"is outdated and will not be sent, because {later} has arrived" if later else "will be sent at the next flush"
     outcome = {"sent": "arrived", "again": again, "drop": "was dropped"}[how]
     logger.info(f"{key} {outcome}")
     return 0
 
 
-def _user() -> str:
+def _get_user_name() -> str:
     """Return the current user's login name, or a placeholder if it cannot be determined."""
     try:
         return getpass.getuser()
@@ -158,13 +158,13 @@ def lint_command(routes: Path, form: str) -> int:
     from meshkit_chaos.notify.routes_loader import load_routing  # noqa: PLC0415  # start-up time
 
     data = read_document(routes)
-    loaded = load_routing(data, path=str(routes), labels=labels_beside(routes))
+    loaded = load_routing(data, path=str(routes), labels=load_sibling_labels(routes))
     if form == "json":
         import dataclasses  # noqa: PLC0415  # start-up time
 
-        click.echo(json_text(to_plain_data([dataclasses.asdict(problem) for problem in loaded.problems])))
+        click.echo(format_json(to_plain_data([dataclasses.asdict(problem) for problem in loaded.problems])))
     elif form == "github":
-        print_commands(github_annotations(loaded.problems))
+        print_ci_commands(github_annotations(loaded.problems))
     elif loaded.problems:
         click.echo(render_problems(loaded.problems, {str(routes): data}), nl=False)
     logger.info(f"{routes}: {format_count(len(loaded.problems), 'finding')}")

@@ -8,9 +8,9 @@ from pathlib import Path
 
 import click
 
-from meshkit_chaos.cli.options import FORMAT, json_text
+from meshkit_chaos.cli.options import FORMAT, format_json
 from meshkit_chaos.errors import UsageError
-from meshkit_chaos.history.current_project import PLACEHOLDER, repository_in
+from meshkit_chaos.history.current_project import PLACEHOLDER_NAME, origin_repository
 from meshkit_chaos.input_files import ROUTES
 from meshkit_chaos.logs import logger
 
@@ -26,8 +26,8 @@ def init_command(folder: Path, form: str) -> int:
     """
     place = folder / ROUTES
     text = (importlib.resources.files("meshkit_chaos") / "starter" / ROUTES).read_text(encoding="utf-8")
-    if repository := repository_in(folder if folder.is_dir() else Path()):
-        text = text.replace(f"project: {PLACEHOLDER}", f"project: {json.dumps('/'.join(repository.split('/')[-2:]))}")
+    if repository := origin_repository(folder if folder.is_dir() else Path()):
+        text = text.replace(f"project: {PLACEHOLDER_NAME}", f"project: {json.dumps('/'.join(repository.split('/')[-2:]))}")
     try:
         folder.mkdir(parents=True, exist_ok=True)
         with place.open("x", encoding="utf-8", newline="\n") as file:
@@ -38,6 +38,6 @@ def init_command(folder: Path, form: str) -> int:
         ) from error
     except OSError as error:
         raise UsageError(f"{place} cannot be written: {error.strerror}", hint="choose another directory") from error
-    click.echo(json_text([str(place)]) if form == "json" else str(place))
+    click.echo(format_json([str(place)]) if form == "json" else str(place))
     logger.info("next: configure your channels in this file; `meshkit-chaos notify preview RESULTS` shows what would be sent")
     return 0

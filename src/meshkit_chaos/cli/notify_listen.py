@@ -40,39 +40,41 @@ def listen_command(channel: str, routes: Path, address: Path | None, count: int 
         raise UsageError(f"{routes} has no webhook {channel!r}", hint=f"available: {names}")
     secret = ways.secrets.read(found.secret, purpose=f"the secret of {channel}")
     try:
-        asyncio.run(_Receiver(secret=secret, form=form, count=count).serve(lambda url: _listening(url, address)))
+        asyncio.run(_WebhookReceiver(secret=secret, form=form, count=count).serve(lambda url: _announce_url(url, address)))
     except KeyboardInterrupt:
         return 0
     return 0
 
 
-def _listening(url: str, address: Path | None) -> None:
+def _announce_url(url: str, address_file: Path | None) -> None:
     """Log the receiver's URL, and write it to ``address_file`` if given. Raises UsageError if that fails."""
-    if address is not None:
+    if address_file is not None:
         try:
-            address.write_text(f"{url}\n", encoding="utf-8")
+            address_file.write_text(f"{url}\n", encoding="utf-8")
         except OSError as error:
-            raise UsageError(f"--address {address} cannot be written: {error.strerror}", hint="choose another file") from error
+            raise UsageError(
+                f"--address {address_file} cannot be written: {error.strerror}", hint="choose another file"
+            ) from error
     logger.info(f"listening on {url}")
 
 
-class _Receiver:
+class _WebhookReceiver:
     """A webhook receiver that verifies signatures and prints each message once per idempotency key."""
 
     def __init__(self, *, secret: str, form: str, count: int | None) -> None:
         self._secret = secret
-        self._form = form
+        self._output_format = form
         self._count = count
-        self._keys: set[str] = set()
-        self._enough = asyncio.Event()
+        self._seen_keys: set[str] = set()
+        self._done = asyncio.Event()
 
-    async def serve(self, listening: Callable[[str], None]) -> None:
+    async def serve(self, on_listening: Callable[[str], None]) -> None:
         """Listen on loopback, pass the URL to ``on_listening``, and return once the requested number of messages arrived."""
         from meshkit_chaos.measure.loopback_server import serve_on_loopback  # noqa: PLC0415  # start-up time
 
         async with serve_on_loopback(self) as url:
-            listening(url)
-            await self._enough.wait()
+            on_listening(url)
+            await self._done.wait()
 
     async def __call__(self, request: Request) -> HttpResponse:
         """Handle a webhook request: reject it with 401 unless it is a correctly signed POST, and print a new message."""
@@ -86,21 +88,21 @@ class _Receiver:
             )
             return HttpResponse.from_json({"error": "the signature is invalid"}, status=401)
         key = request.headers.get("idempotency-key", "")
-        if key not in self._keys:
-            self._keys.add(key)
-            click.echo(self._printed(request.body))
-            if self._count is not None and len(self._keys) >= self._count:
-                self._enough.set()
+        if key not in self._seen_keys:
+            self._seen_keys.add(key)
+            click.echo(self._format_message(request.body))
+            if self._count is not None and len(self._seen_keys) >= self._count:
+                self._done.set()
         return HttpResponse.from_json({"taken": key})
 
-    def _printed(self, body: bytes) -> str:
+    def _format_message(self, body: bytes) -> str:
         """Format a webhook body for printing, as the raw JSON or as a one-line summary."""
         import msgspec  # noqa: PLC0415  # start-up time
 
         from meshkit_chaos.notify.channels.webhook.sender import Document  # noqa: PLC0415  # start-up time
         from meshkit_chaos.report.text_escaping import escape_unprintable, one_line  # noqa: PLC0415  # start-up time
 
-        if self._form == "json":
+        if self._output_format == "json":
             return body.decode("utf-8")
-        found = msgspec.json.decode(body, type=Document)
-        return escape_unprintable(one_line(f"{found.occasion}: {found.message.title}"))
+        document = msgspec.json.decode(body, type=Document)
+        return escape_unprintable(one_line(f"{document.occasion}: {document.message.title}"))

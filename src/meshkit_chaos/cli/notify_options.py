@@ -31,7 +31,7 @@ OVERRIDES_OPTION = click.option(
     help=f"Also notify about overrides in this file that expire soon.  [default: {OVERRIDES}, if it exists]",
 )
 
-UNDELIVERED: Final = 2
+EXIT_UNDELIVERED: Final = 2
 ROUTES_OPTION = click.option(
     "--routes",
     "routes",
@@ -58,19 +58,21 @@ LEASE = click.option(
 )
 
 
-def ended(entries: Sequence[OutboxRow], now: int) -> int:
+def report_deliveries(entries: Sequence[OutboxRow], now: int) -> int:
     """Log undelivered messages and a summary. Return exit code 0 if every due message was delivered, and 2 otherwise."""
-    left = [one for one in entries if one.needs_attention(now)]
-    for delivery in (one.delivery for one in left):
+    undelivered = [one for one in entries if one.needs_attention(now)]
+    for delivery in (one.delivery for one in undelivered):
         logger.warning(
             f"{delivery.action.key}: {delivery.state} for {delivery.action.channel}: {delivery.error or 'not tried yet'}"
         )
-    done = sum(one.delivery.state == "delivered" for one in entries)
-    logger.info(f"{format_count(done, 'message')} delivered" + (f", {len(left)} not delivered" if left else ""))
-    return UNDELIVERED if left else 0
+    delivered = sum(one.delivery.state == "delivered" for one in entries)
+    logger.info(
+        f"{format_count(delivered, 'message')} delivered" + (f", {len(undelivered)} not delivered" if undelivered else "")
+    )
+    return EXIT_UNDELIVERED if undelivered else 0
 
 
-def entry_data(entry: OutboxRow, now: int) -> dict[str, Any]:
+def serialize_outbox_entry(entry: OutboxRow, now: int) -> dict[str, Any]:
     """Return the JSON object for an outbox message and its delivery state at the time ``now``."""
     delivery = entry.delivery
     return {

@@ -13,18 +13,18 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from meshkit_chaos.cli.history_options import placed
+from meshkit_chaos.cli.history_options import add_history_options
 from meshkit_chaos.cli.notify_options import DECISION, OVERRIDES_OPTION, ROUTES_OPTION
-from meshkit_chaos.cli.options import FORMAT, json_text
+from meshkit_chaos.cli.options import FORMAT, format_json
 from meshkit_chaos.errors import CannotRun, HistoryProblem, UsageError
-from meshkit_chaos.gate.input_files import decision_in
-from meshkit_chaos.history.current_project import this_project
+from meshkit_chaos.gate.input_files import read_decision_file
+from meshkit_chaos.history.current_project import detect_project
 from meshkit_chaos.history.project_history import open_history
 from meshkit_chaos.history.project_registry import UnknownProject
 from meshkit_chaos.json_codec import to_plain_data
 from meshkit_chaos.logs import logger
 from meshkit_chaos.notify.routes_file import RoutesFile, open_channel, read_routes
-from meshkit_chaos.notify.triggers import by_decisions, by_results, known_invocation
+from meshkit_chaos.notify.triggers import build_gate_triggers, build_results_trigger, resolve_invocation
 from meshkit_chaos.text_formatting import format_count
 
 if TYPE_CHECKING:
@@ -41,7 +41,7 @@ if TYPE_CHECKING:
 @DECISION
 @OVERRIDES_OPTION
 @ROUTES_OPTION
-@placed
+@add_history_options
 @click.option("--explain", is_flag=True, help="Also show whether each route matches each event, and if not, why.")
 @FORMAT
 def preview_command(
@@ -62,66 +62,66 @@ def preview_command(
     if not results and not decisions:
         raise UsageError("there is nothing to notify about", hint="pass results directories, invocation ids or --decision")
     ways = read_routes(routes)
-    later = by_decisions(ways.routing, [decision_in(file) for file in decisions], overrides)
-    with _history(history, artifacts, ways) as opened:
+    later = build_gate_triggers(ways.routing, [read_decision_file(file) for file in decisions], overrides)
+    with _open_history_or_empty(history, artifacts, ways) as opened:
         from meshkit_chaos.notify.result_ingestion import preview_notifications  # noqa: PLC0415  # start-up time
 
-        folders = [_derived(Path(one)) for one in results if Path(one).is_dir()]
-        known = [known_invocation(opened, one) for one in results if not Path(one).is_dir()]
-        decided, threads = preview_notifications(opened, folders, known, by_results(ways.routing), later)
-        answers = _explained(opened, folders, known, ways.routing) if explain else ()
-    shown = _rendered(ways, decided.new, threads)
+        folders = [_evaluate_results_directory(Path(one)) for one in results if Path(one).is_dir()]
+        known = [resolve_invocation(opened, one) for one in results if not Path(one).is_dir()]
+        decided, threads = preview_notifications(opened, folders, known, build_results_trigger(ways.routing), later)
+        answers = _explain_routing(opened, folders, known, ways.routing) if explain else ()
+    shown = _render_messages(ways, decided.new, threads)
     if form == "json":
-        messages = [_data(action, rendered, why) for action, rendered, why in shown]
-        click.echo(json_text({"messages": messages, "explained": to_plain_data(answers)} if explain else messages))
+        messages = [_serialize_preview(action, rendered, why) for action, rendered, why in shown]
+        click.echo(format_json({"messages": messages, "explained": to_plain_data(answers)} if explain else messages))
     else:
         for action, rendered, why in shown:
-            click.echo("\n".join(_lines(action, rendered, why)) + "\n")
+            click.echo("\n".join(_format_preview(action, rendered, why)) + "\n")
         for answer in answers:
-            click.echo("\n".join(_answer_lines(answer)))
+            click.echo("\n".join(_format_explanation(answer)))
     earlier = "; messages that were already queued or sent are not repeated (`notify status --all` lists them)"
     logger.info(f"{format_count(len(decided.new), 'message')} would be sent{'' if decided.new else earlier}")
     return 0
 
 
 @contextlib.contextmanager
-def _history(location: str, artifacts: str | None, ways: RoutesFile) -> Iterator[History]:
+def _open_history_or_empty(location: str, artifacts: str | None, routes_file: RoutesFile) -> Iterator[History]:
     """Open the history, or a temporary empty one if the history does not exist or does not know this project."""
     with contextlib.ExitStack() as stack:
         try:
-            opened = stack.enter_context(
-                open_history(location, artifacts=artifacts, project=this_project(ways.routing.project))
+            history = stack.enter_context(
+                open_history(location, artifacts=artifacts, project=detect_project(routes_file.routing.project))
             )
         except HistoryProblem as problem:
             if not isinstance(problem, UnknownProject) and ("://" in location or Path(location).exists()):
                 raise
             scratch = stack.enter_context(tempfile.TemporaryDirectory(prefix="meshkit-chaos-"))
-            opened = stack.enter_context(open_history(f"{scratch}/history", make=True))
-        yield opened
+            history = stack.enter_context(open_history(f"{scratch}/history", make=True))
+        yield history
 
 
-def _explained(
-    opened: History, folders: Sequence[EvaluatedBundle], known: Sequence[str], routing: Routing
+def _explain_routing(
+    history: History, results: Sequence[EvaluatedBundle], invocation_ids: Sequence[str], routing: Routing
 ) -> tuple[ExplainedEvent, ...]:
     """Explain which routes match each event of the given results and of the given stored invocations."""
     from meshkit_chaos.notify.route_explanations import explain_routing  # noqa: PLC0415  # start-up time
 
-    held = [whole for name in known if (whole := opened.invocation(name)) is not None]
-    every = [*((one.invocation, one.scenarios) for one in folders), *held]
-    return tuple(one for whole in every for one in explain_routing(*whole, history=opened, routing=routing))
+    stored = [invocation for name in invocation_ids if (invocation := history.invocation(name)) is not None]
+    invocations = [*((one.invocation, one.scenarios) for one in results), *stored]
+    return tuple(one for invocation in invocations for one in explain_routing(*invocation, history=history, routing=routing))
 
 
-def _answer_lines(answer: ExplainedEvent) -> list[str]:
+def _format_explanation(explanation: ExplainedEvent) -> list[str]:
     """Return the lines that show an event, and whether and why each route matches it."""
     from meshkit_chaos.report.text_escaping import escape_unprintable  # noqa: PLC0415  # start-up time
 
-    note = f" (quiet: {answer.quiet})" if answer.quiet else " (no route matches)" if answer.is_unrouted else ""
-    head = f"{answer.occasion}: {answer.what}{note}"
-    routes = [f"  {'matches' if one.taken else 'no match'}  {one.route}: {one.why}" for one in answer.matches]
+    note = f" (quiet: {explanation.quiet})" if explanation.quiet else " (no route matches)" if explanation.is_unrouted else ""
+    head = f"{explanation.occasion}: {explanation.what}{note}"
+    routes = [f"  {'matches' if one.taken else 'no match'}  {one.route}: {one.why}" for one in explanation.matches]
     return [escape_unprintable(line.replace("\n", " ")) for line in (head, *routes)]
 
 
-def _derived(out: Path) -> EvaluatedBundle:
+def _evaluate_results_directory(out: Path) -> EvaluatedBundle:
     """Derive the history entries of a results directory without storing them.
 
     Raises HistoryProblem if the directory contains no invocation.
@@ -136,39 +136,39 @@ def _derived(out: Path) -> EvaluatedBundle:
     return evaluate_evidence(evidence)
 
 
-def _rendered(
-    ways: RoutesFile, actions: Sequence[NotifyAction], threads: dict[tuple[str, str], tuple[Delivery, ...]]
+def _render_messages(
+    routes_file: RoutesFile, actions: Sequence[NotifyAction], threads: dict[tuple[str, str], tuple[Delivery, ...]]
 ) -> list[tuple[NotifyAction, RequestPreview | None, str]]:
     """Render each notification as its channel would send it.
 
     Each result holds the action, the rendered message, and an error text. The message is None if the channel cannot be opened.
     """
-    found: list[tuple[NotifyAction, RequestPreview | None, str]] = []
+    messages: list[tuple[NotifyAction, RequestPreview | None, str]] = []
     senders: dict[str, Sender] = {}
-    unread = _unread(ways)
+    without_secrets = _with_placeholder_secrets(routes_file)
     try:
         for action in actions:
             try:
                 if action.channel not in senders:
                     senders[action.channel] = open_channel(
-                        unread, action.channel, elsewhere={"GITHUB_REPOSITORY": "OWNER/NAME"}
+                        without_secrets, action.channel, assumed_variables={"GITHUB_REPOSITORY": "OWNER/NAME"}
                     )
             except CannotRun as error:
-                found.append((action, None, error.message))
+                messages.append((action, None, error.message))
                 continue
             thread = threads.get((action.channel, action.thread), ())
-            found.append((action, senders[action.channel].render(action, thread), ""))
+            messages.append((action, senders[action.channel].render(action, thread), ""))
     finally:
         for sender in senders.values():
             sender.close()
-    return found
+    return messages
 
 
-def _unread(ways: RoutesFile) -> RoutesFile:
+def _with_placeholder_secrets(routes_file: RoutesFile) -> RoutesFile:
     """Return a copy of the routes file in which every secret resolves to a placeholder."""
     from meshkit_chaos.measure.server_access import SourceSecrets  # noqa: PLC0415  # start-up time
 
-    class Unread(SourceSecrets):
+    class PlaceholderSecrets(SourceSecrets):
         """A secret source that returns a placeholder, because a preview shows no secrets and so needs none."""
 
         def read(self, reference: SecretRef, *, purpose: str) -> str:
@@ -176,10 +176,12 @@ def _unread(ways: RoutesFile) -> RoutesFile:
             del reference, purpose
             return "https://placeholder-for-your-secret.invalid/"
 
-    return RoutesFile(routing=ways.routing, secrets=Unread(folder=ways.folder), folder=ways.folder)
+    return RoutesFile(
+        routing=routes_file.routing, secrets=PlaceholderSecrets(folder=routes_file.folder), folder=routes_file.folder
+    )
 
 
-def _data(action: NotifyAction, rendered: RequestPreview | None, why: str) -> dict[str, Any]:
+def _serialize_preview(action: NotifyAction, rendered: RequestPreview | None, problem: str) -> dict[str, Any]:
     """Return the JSON object for one previewed message. ``problem`` explains why it could not be rendered."""
     return {
         "key": action.key,
@@ -189,11 +191,11 @@ def _data(action: NotifyAction, rendered: RequestPreview | None, why: str) -> di
         "reason": action.reason,
         "title": action.message.title,
         "rendered": None if rendered is None else to_plain_data(rendered),
-        "problem": why,
+        "problem": problem,
     }
 
 
-def _lines(action: NotifyAction, rendered: RequestPreview | None, why: str) -> list[str]:
+def _format_preview(action: NotifyAction, rendered: RequestPreview | None, problem: str) -> list[str]:
     """Return the lines that preview one message: its channel, reason, size and body, or why it cannot be rendered."""
     from meshkit_chaos.report.text_escaping import escape_unprintable, one_line  # noqa: PLC0415  # start-up time
 
@@ -203,7 +205,7 @@ def _lines(action: NotifyAction, rendered: RequestPreview | None, why: str) -> l
         f"  key   {action.key}",
     ]
     if rendered is None:
-        return [escape_unprintable(line) for line in (*head, f"  cannot be shown: {one_line(why)}")]
+        return [escape_unprintable(line) for line in (*head, f"  cannot be shown: {one_line(problem)}")]
     share = 100 * rendered.size // max(rendered.budget, 1)
     head += [
         f"  to    {rendered.method} {one_line(rendered.target)}",

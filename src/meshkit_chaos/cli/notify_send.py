@@ -7,28 +7,28 @@ from typing import TYPE_CHECKING, Final
 
 import click
 
-from meshkit_chaos.cli.history_options import placed
+from meshkit_chaos.cli.history_options import add_history_options
 from meshkit_chaos.cli.notify_options import (
     DECISION,
+    EXIT_UNDELIVERED,
     LEASE,
     OVERRIDES_OPTION,
     ROUTES_OPTION,
-    UNDELIVERED,
     WAIT,
-    ended,
-    entry_data,
+    report_deliveries,
+    serialize_outbox_entry,
 )
-from meshkit_chaos.cli.options import FORMAT, duration, json_text
+from meshkit_chaos.cli.options import FORMAT, format_json, parse_duration_option
 from meshkit_chaos.errors import UsageError
-from meshkit_chaos.gate.input_files import decision_in
-from meshkit_chaos.history.current_project import this_project
+from meshkit_chaos.gate.input_files import read_decision_file
+from meshkit_chaos.history.current_project import detect_project
 from meshkit_chaos.history.project_history import open_history
 from meshkit_chaos.input_files import POLICY
 from meshkit_chaos.logs import logger
 from meshkit_chaos.notify.delivery_types import Delivered, MaybeDelivered, Rejected, RetryLater
-from meshkit_chaos.notify.flush_outbox import build_test_action, earlier_rejections, empty, keep_records
+from meshkit_chaos.notify.flush_outbox import build_test_action, earlier_rejections, send_pending, store_delivery_records
 from meshkit_chaos.notify.routes_file import RoutesFile, open_channel, read_routes
-from meshkit_chaos.notify.triggers import by_decisions, enqueue, enqueue_notifications, missing_nightly
+from meshkit_chaos.notify.triggers import build_gate_triggers, build_missing_nightly_trigger, enqueue, enqueue_notifications
 
 if TYPE_CHECKING:
     from meshkit_chaos.history.repository import History
@@ -45,7 +45,7 @@ _OUTCOMES: Final = {Delivered: "delivered", RetryLater: "again", MaybeDelivered:
 @DECISION
 @OVERRIDES_OPTION
 @ROUTES_OPTION
-@placed
+@add_history_options
 @WAIT
 @FORMAT
 def send_command(
@@ -70,33 +70,40 @@ def send_command(
 
     if not results and not decisions:
         raise UsageError("there is nothing to notify about", hint="pass results directories, invocation ids or --decision")
-    duration(wait, option="--wait")
+    parse_duration_option(wait, option="--wait")
     ways = read_routes(routes)
-    made = [decision_in(file) for file in decisions]
-    triggers = by_decisions(ways.routing, made, overrides)
-    with open_history(history, artifacts=artifacts, make=True, project=this_project(ways.routing.project)) as opened:
+    made = [read_decision_file(file) for file in decisions]
+    triggers = build_gate_triggers(ways.routing, made, overrides)
+    with open_history(history, artifacts=artifacts, make=True, project=detect_project(ways.routing.project)) as opened:
         decided, refused = enqueue_notifications(opened, ways, results=results, decisions=made, triggers=triggers)
-        return max(_flushed(opened, ways, decided, wait=wait, form=form), UNDELIVERED if refused else 0)
+        return max(_flush_outbox(opened, ways, decided, wait=wait, output_format=form), EXIT_UNDELIVERED if refused else 0)
 
 
-def _flushed(opened: History, ways: RoutesFile, decided: EnqueueResult, *, wait: str, lease: str = "3m", form: str) -> int:
+def _flush_outbox(
+    history: History, routes_file: RoutesFile, decided: EnqueueResult, *, wait: str, lease: str = "3m", output_format: str
+) -> int:
     """Send the pending messages and report the outcome. Return exit code 0 if all due ones were delivered, or else 2."""
     from meshkit_chaos.notify.outbox import Outbox  # noqa: PLC0415  # start-up time
 
     for action in decided.new:
         logger.info(f"{action.channel}: {action.occasion}: {action.message.title}: {action.reason}")
-    outbox = Outbox(opened.database)
-    entries = empty(opened, ways, wait=duration(wait, option="--wait"), lease=duration(lease, option="--lease"))
+    outbox = Outbox(history.database)
+    entries = send_pending(
+        history,
+        routes_file,
+        wait=parse_duration_option(wait, option="--wait"),
+        lease=parse_duration_option(lease, option="--lease"),
+    )
     entries += earlier_rejections(outbox, decided.about, {one.delivery.action.key for one in entries})
-    now = opened.database.retry(outbox.current_time) if entries else 0
-    if form == "json":
-        click.echo(json_text([entry_data(one, now) for one in entries]))
-    return ended(entries, now)
+    now = history.database.retry(outbox.current_time) if entries else 0
+    if output_format == "json":
+        click.echo(format_json([serialize_outbox_entry(one, now) for one in entries]))
+    return report_deliveries(entries, now)
 
 
 @click.command("flush", epilog="Example: meshkit-chaos notify flush --wait 5m")
 @ROUTES_OPTION
-@placed
+@add_history_options
 @WAIT
 @LEASE
 @FORMAT
@@ -108,10 +115,10 @@ def flush_command(routes: Path, history: str, artifacts: str | None, wait: str, 
     from meshkit_chaos.notify.result_ingestion import EnqueueResult  # noqa: PLC0415  # start-up time
 
     for text, option in ((wait, "--wait"), (lease, "--lease")):
-        duration(text, option=option)
+        parse_duration_option(text, option=option)
     ways = read_routes(routes)
-    with open_history(history, artifacts=artifacts, project=this_project(ways.routing.project)) as opened:
-        return _flushed(opened, ways, EnqueueResult(), wait=wait, lease=lease, form=form)
+    with open_history(history, artifacts=artifacts, project=detect_project(ways.routing.project)) as opened:
+        return _flush_outbox(opened, ways, EnqueueResult(), wait=wait, lease=lease, output_format=form)
 
 
 @click.command("watch", epilog="Example: meshkit-chaos notify watch --policy chaos-gate.yaml")
@@ -124,7 +131,7 @@ def flush_command(routes: Path, history: str, artifacts: str | None, wait: str, 
     help="The gate policy that contains the schedule of the nightly run.",
 )
 @ROUTES_OPTION
-@placed
+@add_history_options
 @WAIT
 @FORMAT
 def watch_command(policy: Path, routes: Path, history: str, artifacts: str | None, wait: str, form: str) -> int:
@@ -133,13 +140,13 @@ def watch_command(policy: Path, routes: Path, history: str, artifacts: str | Non
     Run this command on its own schedule, after the grace period of the nightly run. The command fails only if the notification
     cannot be delivered, not because a nightly run is missing.
     """
-    duration(wait, option="--wait")
+    parse_duration_option(wait, option="--wait")
     ways = read_routes(routes)
-    decide = missing_nightly(ways.routing, policy, say=logger.info)
-    with open_history(history, artifacts=artifacts, make=True, project=this_project(ways.routing.project)) as opened:
+    decide = build_missing_nightly_trigger(ways.routing, policy, report=logger.info)
+    with open_history(history, artifacts=artifacts, make=True, project=detect_project(ways.routing.project)) as opened:
         decided = enqueue(opened, decide)
-        keep_records(opened, decided.changed_keys)
-        return _flushed(opened, ways, decided, wait=wait, form=form)
+        store_delivery_records(opened, decided.changed_keys)
+        return _flush_outbox(opened, ways, decided, wait=wait, output_format=form)
 
 
 @click.command("test", epilog="Example: meshkit-chaos notify test chat --routes chaos-notify.yaml")
@@ -164,23 +171,23 @@ def test_command(channel: str, routes: Path, form: str) -> int:
         sender.close()
     answer = {"channel": channel, "outcome": _OUTCOMES[type(outcome)], **to_plain_data(outcome)}
     if form == "json":
-        click.echo(ways.secrets.redact(json_text(answer)))
+        click.echo(ways.secrets.redact(format_json(answer)))
     else:
-        logger.warning(_answer(channel, outcome))
-    return 0 if isinstance(outcome, Delivered) else UNDELIVERED
+        logger.warning(_describe_outcome(channel, outcome))
+    return 0 if isinstance(outcome, Delivered) else EXIT_UNDELIVERED
 
 
-def _answer(channel: str, outcome: SendOutcome) -> str:
+def _describe_outcome(channel: str, outcome: SendOutcome) -> str:
     """Describe, for the user, the outcome of sending a test message to a channel."""
     from meshkit_chaos.notify.delivery_types import Delivered, MaybeDelivered, Rejected, RetryLater  # noqa: PLC0415  # start-up time
 
     match outcome:
         case Delivered(receipt=receipt):
             where = f": {receipt.url or receipt.reference}" if receipt.url or receipt.reference else ""
-            sure = (
+            caveat = (
                 "" if receipt.shown else "; check that the message is shown, because the channel's response does not confirm it"
             )
-            return f"{channel}: {receipt.did}{where}{sure}"
+            return f"{channel}: {receipt.did}{where}{caveat}"
         case Rejected(why=why, hint=hint):
             return f"{channel}: rejected: {why}" + (f"\nhint: {hint}" if hint else "")
         case RetryLater(why=why):

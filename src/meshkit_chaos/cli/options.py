@@ -10,7 +10,7 @@ from typing import Any
 
 import click
 
-from meshkit_chaos.cli.ci_log_sanitizer import harmless_json
+from meshkit_chaos.cli.ci_log_sanitizer import escape_ci_commands_in_json
 from meshkit_chaos.errors import UsageError
 from meshkit_chaos.slo.quantities import Duration
 
@@ -63,46 +63,46 @@ FORMAT = click.option(
 )
 
 
-def pairs(values: Sequence[str], *, option: str) -> dict[str, str]:
+def parse_key_values(values: Sequence[str], *, option: str) -> dict[str, str]:
     """Parse ``KEY=VALUE`` arguments into a dict.
 
     Raises UsageError for any other syntax, and for a key that is given twice with different values.
     """
-    found: dict[str, str] = {}
+    parsed: dict[str, str] = {}
     for value in values:
         key, equals, text = value.partition("=")
         if not equals or not key.strip():
             raise UsageError(f"{option} {value!r} is not KEY=VALUE", hint=f"for example, {option} version=1.4.2")
-        if found.get(key, text) != text:
-            raise UsageError(f"{option} {key} is given twice: {found[key]!r} and {text!r}")
-        found[key] = text
-    return found
+        if parsed.get(key, text) != text:
+            raise UsageError(f"{option} {key} is given twice: {parsed[key]!r} and {text!r}")
+        parsed[key] = text
+    return parsed
 
 
-def stored_subject(values: Sequence[str]) -> dict[str, str]:
+def parse_pinned_subject(values: Sequence[str]) -> dict[str, str]:
     """Parse the ``--subject`` labels for storage, replacing a git ref with its commit hash because a ref can move."""
-    given = pairs(values, option="--subject")
-    if given.keys().isdisjoint(("commit", "branch")):
-        return given
+    labels = parse_key_values(values, option="--subject")
+    if labels.keys().isdisjoint(("commit", "branch")):
+        return labels
     from meshkit_chaos.gate.git_commits import pin_subject  # noqa: PLC0415  # start-up time
 
-    return pin_subject(given, Path())
+    return pin_subject(labels, Path())
 
 
-def json_text(value: Any) -> str:
+def format_json(value: Any) -> str:
     """Format a value as indented JSON that is safe to print in a CI log."""
-    return harmless_json(json.dumps(value, indent=2, ensure_ascii=False))
+    return escape_ci_commands_in_json(json.dumps(value, indent=2, ensure_ascii=False))
 
 
-def window(text: str | None, *, option: str) -> Duration:
+def parse_nonnegative_duration(text: str | None, *, option: str) -> Duration:
     """Parse a duration option, which defaults to zero. Raises UsageError if it is invalid or negative."""
-    found = duration(text or "0s", option=option)
-    if found < Duration(0):
+    value = parse_duration_option(text or "0s", option=option)
+    if value < Duration(0):
         raise UsageError(f"{option} {text} is negative; expected a duration such as 10s")
-    return found
+    return value
 
 
-def duration(text: str, *, option: str) -> Duration:
+def parse_duration_option(text: str, *, option: str) -> Duration:
     """Parse the duration given for a command-line option. Raises UsageError if it is invalid."""
     try:
         return Duration.parse(text)

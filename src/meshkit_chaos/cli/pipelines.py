@@ -10,17 +10,17 @@ from typing import Final
 import click
 
 from meshkit_chaos.cli.app import USAGE
-from meshkit_chaos.cli.ci_log_sanitizer import print_commands
+from meshkit_chaos.cli.ci_log_sanitizer import print_ci_commands
 from meshkit_chaos.cli.command_group import CommandGroup
-from meshkit_chaos.cli.options import FORMAT, json_text
+from meshkit_chaos.cli.options import FORMAT, format_json
 from meshkit_chaos.errors import DocumentError, Problem, UsageError
 from meshkit_chaos.logs import logger
 from meshkit_chaos.pipelines.platforms.registry import PLATFORMS
-from meshkit_chaos.pipelines.settings import PipelineSettings, checked
+from meshkit_chaos.pipelines.settings import PipelineSettings, validate_settings
 from meshkit_chaos.text_formatting import format_count
 
 FOUND, NOTHING_CHECKED = 1, 2
-_USUAL: Final = (
+_DEFAULT_PIPELINE_GLOBS: Final = (
     ".github/workflows/*.yml",
     ".github/workflows/*.yaml",
     ".github/actions/*/action.yml",
@@ -182,61 +182,65 @@ def init_command(platform: str, folder: Path, force: bool, form: str, **given: o
 
     If a file already exists and you do not pass --force, the command names the file, writes nothing and exits with code 4.
     """
-    from meshkit_chaos.pipelines.generator import definitions  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.pipelines.setup.setup_notes import notes  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.pipelines.generator import render_pipeline_files  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.pipelines.setup.setup_notes import list_setup_notes  # noqa: PLC0415  # start-up time
 
     ci = PLATFORMS[platform]
     if given["pages"] and ci.no_pages_hint:
         raise UsageError(f"--pages is not supported on {ci.title}", hint=ci.no_pages_hint)
     if len(given["runs_on"]) > 1 and ci.single_runner_hint:  # type: ignore[arg-type]  # click passes a tuple
         raise UsageError("--runs-on was given more than once", hint=ci.single_runner_hint)
-    settings = _settings(platform, folder, given)
-    texts = definitions(platform, settings)
+    settings = _build_settings(platform, folder, given)
+    texts = render_pipeline_files(platform, settings)
     taken = [str(folder / name) for name in texts if (folder / name).exists() or (folder / name).is_symlink()]
     if taken and not force:
         raise UsageError(f"nothing was written: {', '.join(taken)} would be overwritten", hint="add --force to overwrite them")
     for name, text in texts.items():
-        _write(folder / name, text)
+        _write_file(folder / name, text)
     written = [str(folder / name) for name in texts]
-    click.echo(json_text(written) if form == "json" else "\n".join(written))
-    for note in notes(platform, settings, folder):
+    click.echo(format_json(written) if form == "json" else "\n".join(written))
+    for note in list_setup_notes(platform, settings, folder):
         logger.warning(f"note: {note}")
     logger.info("next: commit these files, and run `meshkit-chaos pipelines check` after every edit")
     return 0
 
 
-def _settings(platform: str, folder: Path, given: dict[str, object]) -> PipelineSettings:
+def _build_settings(platform: str, folder: Path, options: dict[str, object]) -> PipelineSettings:
     """Build the pipeline settings from the options of ``pipelines init``.
 
     The settings include the command line itself, so that the files can be regenerated.
     """
-    from meshkit_chaos.pipelines.setup.clusters import settings_of_matrix  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.pipelines.setup.secrets import secrets_of_routes, secrets_of_runs  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.pipelines.setup.clusters import load_matrix_settings  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.pipelines.setup.secrets import load_environment_secrets, load_route_secrets  # noqa: PLC0415  # start-up time
 
-    words = ["meshkit-chaos", "pipelines", "init", platform]
+    command_line = ["meshkit-chaos", "pipelines", "init", platform]
     for parameter in init_command.params:
-        value = given.get(parameter.name or "")
-        if parameter.name not in given or value in (parameter.default, (), parameter.get_default(click.Context(init_command))):
+        value = options.get(parameter.name or "")
+        if parameter.name not in options or value in (
+            parameter.default,
+            (),
+            parameter.get_default(click.Context(init_command)),
+        ):
             continue
         if isinstance(value, bool):
-            words += [parameter.opts[0]]
+            command_line += [parameter.opts[0]]
         else:
-            words += [f"{parameter.opts[0]}={item}" for item in (value if isinstance(value, tuple) else (value,))]
-    if given["routes"]:
-        given |= secrets_of_routes(folder / str(given["routes"]), platform)
-    if matrix := str(given.pop("matrix")):
-        if given["environments"]:
+            command_line += [f"{parameter.opts[0]}={item}" for item in (value if isinstance(value, tuple) else (value,))]
+    if options["routes"]:
+        options |= load_route_secrets(folder / str(options["routes"]), platform)
+    if matrix := str(options.pop("matrix")):
+        if options["environments"]:
             raise UsageError(
                 "--env and --matrix cannot be used together", hint=f"list each environment as a cluster in {matrix}"
             )
-        given |= settings_of_matrix(folder, matrix, platform)
+        options |= load_matrix_settings(folder, matrix, platform)
     else:
-        places = tuple(folder / name for name in given["environments"])  # type: ignore[attr-defined]  # click passes a tuple
-        given["run_secrets"] = secrets_of_runs(places, platform)
-    return checked(PipelineSettings(command=shlex.join(words), **given))  # type: ignore[arg-type]  # click checked the types
+        environment_files = tuple(folder / name for name in options["environments"])  # type: ignore[attr-defined]  # click passes a tuple
+        options["run_secrets"] = load_environment_secrets(environment_files, platform)
+    return validate_settings(PipelineSettings(command=shlex.join(command_line), **options))  # type: ignore[arg-type]  # click checked the types
 
 
-def _write(path: Path, text: str) -> None:
+def _write_file(path: Path, text: str) -> None:
     """Write a text file, creating its parent directories. Raises UsageError on failure."""
     try:
         path.parent.mkdir(parents=True, exist_ok=True)
@@ -263,17 +267,17 @@ def check_command(paths: tuple[Path, ...], form: str) -> int:
     read.
     """
     from meshkit_chaos.config.problem_formatting import github_annotations, render_problems  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.pipelines.definition import Definition  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.pipelines.false_green_checks import false_greens, runs_chaos  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.pipelines.job_roles import linked  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.pipelines.definition import PipelineDefinition  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.pipelines.false_green_checks import find_pipeline_problems, uses_meshkit_chaos  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.pipelines.job_roles import link_definitions  # noqa: PLC0415  # start-up time
     from meshkit_chaos.pipelines.parser import read_definition  # noqa: PLC0415  # start-up time
 
-    read: list[Definition] = []
+    read: list[PipelineDefinition] = []
     problems: list[Problem] = []
     sources: dict[str, bytes] = {}
     unreadable = used = 0
-    for path in _files(paths):
-        sources[str(path)] = _bytes(path)
+    for path in _find_pipeline_files(paths):
+        sources[str(path)] = _read_file(path)
         try:
             definition = read_definition(sources[str(path)], path=str(path))
         except DocumentError as error:
@@ -281,14 +285,14 @@ def check_command(paths: tuple[Path, ...], form: str) -> int:
             unreadable += 1
             continue
         read.append(definition)
-    for definition in linked(read):
-        used += runs_chaos(definition)
-        problems += false_greens(definition)
+    for definition in link_definitions(read):
+        used += uses_meshkit_chaos(definition)
+        problems += find_pipeline_problems(definition)
     match form:
         case "json":
-            click.echo(json_text([dataclasses.asdict(problem) for problem in problems]))
+            click.echo(format_json([dataclasses.asdict(problem) for problem in problems]))
         case "github":
-            print_commands(github_annotations(problems))
+            print_ci_commands(github_annotations(problems))
         case _:
             click.echo(render_problems(problems, sources), nl=False)
     logger.info(
@@ -305,17 +309,17 @@ def check_command(paths: tuple[Path, ...], form: str) -> int:
     return 0
 
 
-def _files(paths: tuple[Path, ...]) -> list[Path]:
+def _find_pipeline_files(paths: tuple[Path, ...]) -> list[Path]:
     """Expand files and directories into pipeline YAML files. Without paths, search the standard CI locations."""
     if not paths:
-        return sorted({path for pattern in _USUAL for path in Path().glob(pattern)})
+        return sorted({path for pattern in _DEFAULT_PIPELINE_GLOBS for path in Path().glob(pattern)})
     found: list[Path] = []
     for path in paths:
         found += sorted([*path.glob("*.yml"), *path.glob("*.yaml")]) if path.is_dir() else [path]
     return found
 
 
-def _bytes(path: Path) -> bytes:
+def _read_file(path: Path) -> bytes:
     """Return the content of a file. Raises UsageError if it cannot be read."""
     try:
         return path.read_bytes()
@@ -337,17 +341,17 @@ def publish_command(out: Path, to: str) -> int:
     Like `report`, the command exits with code 0 only if every scenario passed.
     """
     from meshkit_chaos.campaign.results import read_results  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.execution.reports import write_documents  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.execution.reports import write_reports  # noqa: PLC0415  # start-up time
     from meshkit_chaos.judge.exit_code import exit_code  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.pipelines.ci_annotations import announcements  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.pipelines.leaked_secrets import withhold  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.pipelines.ci_annotations import format_annotations  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.pipelines.leaked_secrets import withhold_leaked_files  # noqa: PLC0415  # start-up time
 
     results = read_results(out)
-    for sentence in withhold(out, results):
+    for sentence in withhold_leaked_files(out, results):
         logger.warning(sentence)
-    write_documents(out, results, recover=f"meshkit-chaos recover {out}")
-    print_commands(announcements(results.verdict, to=to))
-    print_commands(PLATFORMS[to].publish_summary(out / "summary.md"))
+    write_reports(out, results, recover_command=f"meshkit-chaos recover {out}")
+    print_ci_commands(format_annotations(results.verdict, platform=to))
+    print_ci_commands(PLATFORMS[to].publish_summary(out / "summary.md"))
     return exit_code(results.verdict)
 
 
@@ -383,7 +387,7 @@ def approver_command(file: Path, platform: str, environment: str, authors: tuple
 
     Exits with code 2 if there is no approval, if the request was rejected, or if only the author approved it.
     """
-    click.echo(PLATFORMS[platform].approver(_bytes(file), environment=environment, authors=authors))
+    click.echo(PLATFORMS[platform].approver(_read_file(file), environment=environment, authors=authors))
     return 0
 
 
@@ -395,7 +399,7 @@ def approval_id_command(file: Path, stage: str) -> int:
 
     Exits with code 2 unless the stage waited for exactly one approval.
     """
-    from meshkit_chaos.pipelines.approvals import approval_id  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.pipelines.approvals import find_approval_id  # noqa: PLC0415  # start-up time
 
-    click.echo(approval_id(_bytes(file), stage=stage))
+    click.echo(find_approval_id(_read_file(file), stage=stage))
     return 0

@@ -8,13 +8,13 @@ from typing import Final
 
 import click
 
-from meshkit_chaos.cli.options import ENVIRONMENT, FILE, FORMAT, SEED, TAGS, json_text
+from meshkit_chaos.cli.options import ENVIRONMENT, FILE, FORMAT, SEED, TAGS, format_json
 from meshkit_chaos.errors import CannotRun
 from meshkit_chaos.execution.plan_inputs import load_for_plan
 from meshkit_chaos.json_codec import to_plain_data
 from meshkit_chaos.logs import logger
 
-CANNOT_RUN: Final = 2
+EXIT_CANNOT_RUN: Final = 2
 
 
 @click.command("plan", epilog="Example: meshkit-chaos plan leader-killed --file chaos-scenarios.yaml --seed 7")
@@ -34,13 +34,13 @@ def plan_command(
 
     Exits with code 2 if a scenario cannot run.
     """
-    from meshkit_chaos.campaign.scenario_selection import select  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.campaign.scenario_selection import select_scenarios  # noqa: PLC0415  # start-up time
     from meshkit_chaos.environments.kinds.driver import load_driver  # noqa: PLC0415  # start-up time
     from meshkit_chaos.plan import capabilities_of, make_plan  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.report.plan_timeline import timeline  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.report.plan_timeline import format_timeline  # noqa: PLC0415  # start-up time
 
     scenarios, described = load_for_plan(file, environment)
-    chosen = select(scenarios.scenarios, patterns=selection, tags=tags)
+    chosen = select_scenarios(scenarios.scenarios, patterns=selection, tags=tags)
     plans, refusals = [], []
     for scenario in chosen:
         try:
@@ -53,26 +53,26 @@ def plan_command(
     for warning in driver.find_plan_warnings(plans) if plans else ():
         logger.warning(f"warning: {warning}")
     if form == "json":
-        click.echo(json_text({"plans": [to_plain_data(plan) for plan in plans], "cannot_run": refusals}))
+        click.echo(format_json({"plans": [to_plain_data(plan) for plan in plans], "cannot_run": refusals}))
     else:
-        click.echo("\n\n".join(timeline(plan) for plan in plans))
+        click.echo("\n\n".join(format_timeline(plan) for plan in plans))
         if plans and driver.local:
-            click.echo(f"\n{_carried(len(plans[0].capabilities.members))}")
+            click.echo(f"\n{_describe_machine_capacity(len(plans[0].capabilities.members))}")
         for refusal in refusals:
             click.echo(f"cannot run: {refusal}", file=sys.stdout)
     if not chosen:
         logger.warning("no scenario was selected")
-    return CANNOT_RUN if refusals or not chosen else 0
+    return EXIT_CANNOT_RUN if refusals or not chosen else 0
 
 
-def _carried(members: int) -> str:
+def _describe_machine_capacity(member_count: int) -> str:
     """Describe how many members this machine can probably handle, with a warning if ``member_count`` exceeds that."""
     from meshkit_chaos.measure.machine_capacity import detect_capacity  # noqa: PLC0415  # start-up time
 
-    here = detect_capacity()
-    much = (
-        f"; with {members} members, delays of this machine may be mistaken for failures of your system"
-        if members > here.members
+    capacity = detect_capacity()
+    warning = (
+        f"; with {member_count} members, delays of this machine may be mistaken for failures of your system"
+        if member_count > capacity.members
         else ""
     )
-    return f"a machine like this one can handle {here}{much}"
+    return f"a machine like this one can handle {capacity}{warning}"

@@ -8,14 +8,14 @@ from typing import Final
 import click
 
 from meshkit_chaos.cli.history_options import HISTORY
-from meshkit_chaos.cli.options import ALLOW, FORMAT, VARS, duration, json_text, pairs
+from meshkit_chaos.cli.options import ALLOW, FORMAT, VARS, format_json, parse_duration_option, parse_key_values
 from meshkit_chaos.errors import (
     EnvironmentDirty,
 )
 from meshkit_chaos.execution.recovery import Means, recover
-from meshkit_chaos.input_files import load_environment_alone
+from meshkit_chaos.input_files import load_environment_file
 
-_NOTHING: Final = (
+_NOTHING_TO_RECOVER: Final = (
     "no persistent environment needs recovery; to recover a run that deployed its own environment, pass its results directory"
 )
 
@@ -67,17 +67,19 @@ def recover_command(
 
     Exits with code 0 if TARGET is clean afterwards, and with code 3 otherwise.
     """
-    waiting = duration(wait, option="--wait")
+    waiting = parse_duration_option(wait, option="--wait")
     if document is None and target is not None and target.endswith((".yaml", ".yml")) and Path(target).is_file():
         document, target = Path(target), None
-    described = load_environment_alone(document) if document is not None else None
-    means = Means(allow=allow, described=described, given=pairs(given, option="--var"), accept=accepts)
+    described = load_environment_file(document) if document is not None else None
+    means = Means(
+        allow_commands=allow, description=described, variables=parse_key_values(given, option="--var"), accept=accepts
+    )
     told = recover(target, means, history=history, lease=lease_name, wait=waiting)
     if form == "json":
-        click.echo(json_text([{"run": str(one.run), "left": list(one.left), "said": one.said} for one in told]))
+        click.echo(format_json([{"run": str(one.run), "left": list(one.left), "said": one.message} for one in told]))
     else:
         for one in told:
-            click.echo(f"{one.run}: {one.said}")
+            click.echo(f"{one.run}: {one.message}")
         if not told:
-            click.echo(_NOTHING if target is None and document is None else "nothing to recover")
+            click.echo(_NOTHING_TO_RECOVER if target is None and document is None else "nothing to recover")
     return EnvironmentDirty.exit_code if any(one.left for one in told) else 0

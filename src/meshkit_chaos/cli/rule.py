@@ -7,7 +7,7 @@ import textwrap
 import click
 from msgspec import structs
 
-from meshkit_chaos.cli.options import FORMAT, json_text
+from meshkit_chaos.cli.options import FORMAT, format_json
 from meshkit_chaos.config.lint_rule import Rule
 from meshkit_chaos.config.lint_rules import RULES
 from meshkit_chaos.errors import UsageError
@@ -20,32 +20,36 @@ _WIDTH = 100
 @FORMAT
 def rule_command(wanted: str | None, form: str) -> int:
     """Explain a lint RULE, given by id or name, with an incorrect and a correct example. Without RULE, list all rules."""
-    rules = [_rule(wanted)] if wanted else list(RULES.values())
+    rules = [_find_rule(wanted)] if wanted else list(RULES.values())
     if form == "json":
         shown = [structs.asdict(rule) for rule in rules]
-        click.echo(json_text(shown[0] if wanted else shown))
+        click.echo(format_json(shown[0] if wanted else shown))
     elif wanted:
-        click.echo(_told(rules[0]))
+        click.echo(_format_rule(rules[0]))
     else:
         for rule in rules:
             click.echo(f"{rule.id}  {rule.severity:<7}  {rule.name}")
     return 0
 
 
-def _rule(wanted: str) -> Rule:
+def _find_rule(id_or_name: str) -> Rule:
     """Return the lint rule with this id or name. Raises UsageError, with a suggestion, if there is none."""
     from meshkit_chaos.config.name_suggestions import close_names  # noqa: PLC0415  # only needed for an unknown rule
 
     by_name = {rule.name: rule for rule in RULES.values()}
-    found = RULES.get(wanted.upper()) or by_name.get(wanted.lower())
+    found = RULES.get(id_or_name.upper()) or by_name.get(id_or_name.lower())
     if found is not None:
         return found
-    near = close_names(wanted.upper(), list(RULES)) if wanted.upper().startswith("MC") else close_names(wanted, list(by_name))
+    near = (
+        close_names(id_or_name.upper(), list(RULES))
+        if id_or_name.upper().startswith("MC")
+        else close_names(id_or_name, list(by_name))
+    )
     hint = f"did you mean {near[0]}?" if near else "`meshkit-chaos rule` lists all rules"
-    raise UsageError(f"there is no rule {wanted!r}", hint=hint)
+    raise UsageError(f"there is no rule {id_or_name!r}", hint=hint)
 
 
-def _told(rule: Rule) -> str:
+def _format_rule(rule: Rule) -> str:
     """Format a lint rule as text, with its rationale, a bad example and a good example."""
     reason = textwrap.fill(rule.reason, width=_WIDTH, break_on_hyphens=False)
     return (

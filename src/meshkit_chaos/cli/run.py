@@ -18,17 +18,17 @@ from meshkit_chaos.cli.options import (
     SEED,
     TAGS,
     VARS,
-    duration,
-    pairs,
-    stored_subject,
-    window,
+    parse_duration_option,
+    parse_key_values,
+    parse_nonnegative_duration,
+    parse_pinned_subject,
 )
-from meshkit_chaos.cli.verdict_output import show
+from meshkit_chaos.cli.verdict_output import print_verdict
 from meshkit_chaos.execution.invocation import (
     MAX_REPEAT,
     RunOptions,
     TargetOptions,
-    chosen_seed,
+    choose_seed,
     run_scenarios,
 )
 
@@ -123,10 +123,10 @@ def run_command(
     target = TargetOptions(
         file=file,
         environment=environment,
-        variables=pairs(given, option="--var"),
+        variables=parse_key_values(given, option="--var"),
         allow_commands=allow,
         built=built,
-        wait=duration(wait, option="--wait"),
+        wait=parse_duration_option(wait, option="--wait"),
         history=history,
         lease=lease_name,
     )
@@ -134,13 +134,13 @@ def run_command(
         selection=selection,
         tags=tags,
         shard=Shard.parse(shard) if shard is not None else None,
-        seed=chosen_seed(seed, night),
+        seed=choose_seed(seed, night),
         repeat=repeat,
-        spread=window(spread, option="--spread"),
-        moment=None if moment is None else window(moment, option="--moment"),
+        spread=parse_nonnegative_duration(spread, option="--spread"),
+        moment=None if moment is None else parse_nonnegative_duration(moment, option="--moment"),
         control=control,
-        subject=stored_subject(subject),
+        subject=parse_pinned_subject(subject),
         out=out,
     )
     with run_scenarios(target, options) as results:
-        return show(results, form=form)
+        return print_verdict(results, output_format=form)

@@ -9,23 +9,23 @@ from typing import TYPE_CHECKING
 import click
 
 from meshkit_chaos.cli.history_options import HISTORY
-from meshkit_chaos.cli.options import ALLOW, FORMAT, VARS, duration, json_text, pairs
+from meshkit_chaos.cli.options import ALLOW, FORMAT, VARS, format_json, parse_duration_option, parse_key_values
 from meshkit_chaos.execution.shrink_search import (
     FailedRun,
     ShrinkOptions,
+    find_recorded_environment,
     read_failed_run,
-    recorded_environment,
     shrink_run,
 )
 from meshkit_chaos.logs import logger
 from meshkit_chaos.run.signals import latch_signals
 
 if TYPE_CHECKING:
-    from meshkit_chaos.campaign.scenario_shrinker import Shrunk
-    from meshkit_chaos.campaign.shrink_attempts import Attempts
+    from meshkit_chaos.campaign.scenario_shrinker import ShrinkOutcome
+    from meshkit_chaos.campaign.shrink_attempts import ShrinkAttempts
     from meshkit_chaos.plan import Plan
 
-SMALLEST = "smallest.yaml"
+REDUCED_SCENARIO_FILE = "smallest.yaml"
 FOUND, NOT_SURE, DIRTY = 0, 2, 3
 
 
@@ -100,80 +100,89 @@ def shrink_command(
     failed = read_failed_run(place, objective)
     options = ShrinkOptions(
         out=out,
-        environment=environment or recorded_environment(failed.started),
-        variables=pairs(given, option="--var"),
+        environment=environment or find_recorded_environment(failed.started),
+        variables=parse_key_values(given, option="--var"),
         allow_commands=allow,
         history=history,
-        error=error,
+        error_rate=error,
         first=first,
-        confirm=confirm,
-        most=most,
-        budget=None if budget is None else duration(budget, option="--budget"),
+        confirmation_runs=confirm,
+        max_runs=most,
+        budget=None if budget is None else parse_duration_option(budget, option="--budget"),
         resume=resume,
     )
     with latch_signals() as signals:
         found, attempts = shrink_run(failed, options, stopped=signals.stop_reason)
-        return _conclude(found, failed, attempts, out, where=options.environment, form=form)
+        return _report_result(found, failed, attempts, out, environment=options.environment, output_format=form)
 
 
-def _conclude(found: Shrunk, failed: FailedRun, attempts: Attempts, out: Path, *, where: str, form: str) -> int:
+def _report_result(
+    result: ShrinkOutcome, failed: FailedRun, attempts: ShrinkAttempts, out: Path, *, environment: str, output_format: str
+) -> int:
     """Write the reduced scenario to ``out``, print it, and return the exit code of ``shrink``.
 
     If the failure could not be reproduced, only a warning is logged.
     """
-    from meshkit_chaos.campaign.failure_statistics import interval  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.campaign.failure_statistics import confidence_interval  # noqa: PLC0415  # start-up time
     from meshkit_chaos.scenario.to_yaml import scenario_to_yaml  # noqa: PLC0415  # start-up time
 
-    if found.stopped:
-        logger.warning(f"the search stopped early: {found.stopped}")
-    low, high = interval(found.failures, found.runs)
-    if found.test is None:
-        seldom = f"; its failure rate is below {high:.0%}, and may be zero" if found.runs else ""
+    if result.stopped:
+        logger.warning(f"the search stopped early: {result.stopped}")
+    low, high = confidence_interval(result.failures, result.runs)
+    if result.test is None:
+        rate_note = f"; its failure rate is below {high:.0%}, and may be zero" if result.runs else ""
         logger.warning(
-            f"{failed.scenario.id} did not miss {failed.objective} again in {found.runs} runs{seldom}, so it was not reduced"
+            f"{failed.scenario.id} did not miss {failed.objective} again in {result.runs} runs{rate_note}, so it was not "
+            "reduced"
         )
         return DIRTY if attempts.dirty else NOT_SURE
-    named = where if Path(where).is_file() else None
-    beside = os.path.relpath(named, out) if named is not None else None
-    head = "".join(f"# {line}\n" for line in _remarks(found, failed))
-    (out / SMALLEST).write_text(head + scenario_to_yaml(found.scenario, environment=beside), encoding="utf-8")
-    text = head + scenario_to_yaml(found.scenario, environment=named)
+    environment_file = environment if Path(environment).is_file() else None
+    relative_path = os.path.relpath(environment_file, out) if environment_file is not None else None
+    header = "".join(f"# {line}\n" for line in _build_header_comments(result, failed))
+    (out / REDUCED_SCENARIO_FILE).write_text(
+        header + scenario_to_yaml(result.scenario, environment=relative_path), encoding="utf-8"
+    )
+    text = header + scenario_to_yaml(result.scenario, environment=environment_file)
     document = {
         "scenario": failed.scenario.id,
         "objective": failed.objective,
         "run": failed.started.run,
         "seed": failed.seed,
-        "failures": found.failures,
-        "runs": found.runs,
+        "failures": result.failures,
+        "runs": result.runs,
         "interval": [low, high],
-        "reductions": list(found.kept),
+        "reductions": list(result.kept),
         "runs_made": attempts.made,
-        "test": {"still": found.test.still, "seldom": found.test.seldom, "kept_wrongly": found.test.kept(found.test.seldom)},
-        "stopped": found.stopped,
+        "test": {
+            "still": result.test.high_rate,
+            "seldom": result.test.low_rate,
+            "kept_wrongly": result.test.kept(result.test.low_rate),
+        },
+        "stopped": result.stopped,
         "document": text,
-        "file": str(out / SMALLEST),
+        "file": str(out / REDUCED_SCENARIO_FILE),
     }
-    click.echo(json_text(document) if form == "json" else text, nl=form == "json")
-    logger.info(f"{attempts.made} runs are stored in {out}; the reduced scenario is {out / SMALLEST}")
+    click.echo(format_json(document) if output_format == "json" else text, nl=output_format == "json")
+    logger.info(f"{attempts.made} runs are stored in {out}; the reduced scenario is {out / REDUCED_SCENARIO_FILE}")
     if attempts.dirty:
         return DIRTY
-    return FOUND if not found.stopped and found.confirmed else NOT_SURE
+    return FOUND if not result.stopped and result.confirmed else NOT_SURE
 
 
-def _aimed(plan: Plan) -> str:
+def _format_moment_option(plan: Plan) -> str:
     """Return the ``--moment`` argument that repeats the plan's injection offset, or "" if the seed determines it."""
     return f" --moment {plan.moment}" if plan.aimed else ""
 
 
-def _remarks(found: Shrunk, failed: FailedRun) -> list[str]:
+def _build_header_comments(result: ShrinkOutcome, failed: FailedRun) -> list[str]:
     """Return the comment lines that head the reduced scenario file: its failure rate, seed and simplifications."""
-    from meshkit_chaos.campaign.failure_statistics import rate_told  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.campaign.failure_statistics import describe_failure_rate  # noqa: PLC0415  # start-up time
 
     return [
         f"The smallest version of {failed.scenario.id} found that still misses {failed.objective}.",
-        f"{rate_told(found.failures, found.runs)}; this counts only the confirmation runs.",
-        *([f"The search stopped early: {found.stopped}."] if found.stopped else []),
-        f"Run it with --seed {failed.seed}{_aimed(failed.started.plan)} to get the same random choices.",
-        *(["Simplifications:"] if found.kept else ["Nothing was removed, because no smaller version failed."]),
-        *(f"  {line}" for line in found.kept),
+        f"{describe_failure_rate(result.failures, result.runs)}; this counts only the confirmation runs.",
+        *([f"The search stopped early: {result.stopped}."] if result.stopped else []),
+        f"Run it with --seed {failed.seed}{_format_moment_option(failed.started.plan)} to get the same random choices.",
+        *(["Simplifications:"] if result.kept else ["Nothing was removed, because no smaller version failed."]),
+        *(f"  {line}" for line in result.kept),
     ]

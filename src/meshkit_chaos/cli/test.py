@@ -7,12 +7,12 @@ from typing import Final
 
 import click
 
-from meshkit_chaos.cli.options import FORMAT, json_text
+from meshkit_chaos.cli.options import FORMAT, format_json
 from meshkit_chaos.errors import UsageError
-from meshkit_chaos.execution.scenario_tests import load_test_document, run_test_file
+from meshkit_chaos.execution.scenario_tests import load_test_file, run_test_file
 from meshkit_chaos.input_files import TESTS
 
-NOT_AS_EXPECTED: Final = 1
+EXIT_TEST_FAILED: Final = 1
 
 
 @click.command("test", epilog="Example: meshkit-chaos test chaos-scenarios.test.yaml --strict --junit test-results.xml")
@@ -36,19 +36,19 @@ def test_command(files: tuple[Path, ...], strict: bool, junit: Path | None, form
     """
     from meshkit_chaos.report.scenario_test_results import format_test_results, results_to_json, results_to_junit  # noqa: PLC0415  # start-up time
 
-    loaded = [load_test_document(file) for file in files or (Path(TESTS),)]
+    loaded = [load_test_file(file) for file in files or (Path(TESTS),)]
     rehearsals = tuple(run_test_file(document, strict=strict) for document in loaded)
     if junit is not None:
-        _write(junit, results_to_junit(rehearsals))
+        _write_junit_file(junit, results_to_junit(rehearsals))
     if form == "json":
         shown = [results_to_json(rehearsal) for rehearsal in rehearsals]
-        click.echo(json_text(shown[0] if len(shown) == 1 else shown))
+        click.echo(format_json(shown[0] if len(shown) == 1 else shown))
     else:
         click.echo("\n".join(format_test_results(rehearsal) for rehearsal in rehearsals), nl=False)
-    return 0 if all(rehearsal.ok for rehearsal in rehearsals) else NOT_AS_EXPECTED
+    return 0 if all(rehearsal.ok for rehearsal in rehearsals) else EXIT_TEST_FAILED
 
 
-def _write(path: Path, data: bytes) -> None:
+def _write_junit_file(path: Path, data: bytes) -> None:
     """Write the JUnit report to ``path``. Raises UsageError on failure."""
     try:
         path.write_bytes(data)

@@ -40,9 +40,9 @@ def logging_to_stderr() -> Iterator[None]:
         clear_redactors()
 
 
-def _set_level(context: click.Context, option: click.Parameter, given: bool) -> None:
+def _set_log_level(context: click.Context, option: click.Parameter, enabled: bool) -> None:
     """Set the log level for ``--verbose`` or ``--quiet``, as a click callback. Using both is a usage error."""
-    if not given:
+    if not enabled:
         return
     if context.meta.setdefault(__name__, option.name) != option.name:
         raise click.UsageError("--verbose and --quiet cannot be used together")
@@ -58,5 +58,5 @@ def add_verbosity_options(command: click.Command, *, hidden: bool) -> None:
         (["--quiet", "-q"], "Print only warnings and errors on stderr. Every command accepts this option."),
     ):
         command.params.append(
-            click.Option(names, is_flag=True, expose_value=False, callback=_set_level, hidden=hidden, help=text)
+            click.Option(names, is_flag=True, expose_value=False, callback=_set_log_level, hidden=hidden, help=text)
         )

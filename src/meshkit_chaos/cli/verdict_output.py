@@ -14,12 +14,12 @@ from meshkit_chaos.logs import logger
 from meshkit_chaos.report.verdict_json import encode_verdict
 
 
-def show(reported: ReportedResults, *, form: str) -> int:
+def print_verdict(reported: ReportedResults, *, output_format: str) -> int:
     """Print the verdict on stdout and return its exit code, even if stdout is closed before the output ends."""
     width = shutil.get_terminal_size((100, 24)).columns
-    results, table = reported.results, reported.table(colour=coloured(), width=width)
+    results, table = reported.results, reported.table(colour=should_use_colour(), width=width)
     try:
-        click.echo(encode_verdict(results.verdict) if form == "json" else table, nl=False)
+        click.echo(encode_verdict(results.verdict) if output_format == "json" else table, nl=False)
     except OSError as error:
         os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
         if not isinstance(error, BrokenPipeError):
@@ -27,6 +27,6 @@ def show(reported: ReportedResults, *, form: str) -> int:
     return exit_code(results.verdict)
 
 
-def coloured() -> bool:
+def should_use_colour() -> bool:
     """Return whether stdout is a terminal that supports colour, and NO_COLOR is not set."""
     return sys.stdout.isatty() and not os.environ.get("NO_COLOR") and os.environ.get("TERM") != "dumb"

@@ -9,20 +9,20 @@ from typing import Final
 
 import click
 
-from meshkit_chaos.campaign.worst_offset_search import Search, worst_strike
+from meshkit_chaos.campaign.worst_offset_search import WorstOffsetSearch, find_worst_run
 from meshkit_chaos.cli.history_options import HISTORY
-from meshkit_chaos.cli.options import ALLOW, ENVIRONMENT, FILE, FORMAT, SEED, VARS, pairs, window
-from meshkit_chaos.cli.verdict_output import show
+from meshkit_chaos.cli.options import ALLOW, ENVIRONMENT, FILE, FORMAT, SEED, VARS, parse_key_values, parse_nonnegative_duration
+from meshkit_chaos.cli.verdict_output import print_verdict
 from meshkit_chaos.errors import UsageError
 from meshkit_chaos.execution.injection_offset_search import search_worst_offset
-from meshkit_chaos.execution.invocation import TargetOptions, chosen_seed
+from meshkit_chaos.execution.invocation import TargetOptions, choose_seed
 from meshkit_chaos.judge.verdict import InvocationVerdict
 from meshkit_chaos.logs import logger
 from meshkit_chaos.slo import Duration
 from meshkit_chaos.text_formatting import format_injection_offset
 
-_RUNS: Final = 20
-_MOST: Final = 1000
+_DEFAULT_RUNS: Final = 20
+_MAX_RUNS: Final = 1000
 
 
 @click.command("worst", epilog="Example: meshkit-chaos worst leader-killed --spread 10s --runs 20 --out worst")
@@ -30,7 +30,9 @@ _MOST: Final = 1000
 @FILE
 @ENVIRONMENT
 @click.option(
-    "--runs", type=click.IntRange(2, _MOST), help=f"The number of runs.  [default: {_RUNS}; with --for, as many as fit]"
+    "--runs",
+    type=click.IntRange(2, _MAX_RUNS),
+    help=f"The number of runs.  [default: {_DEFAULT_RUNS}; with --for, as many as fit]",
 )
 @click.option("--for", "lasting", metavar="DURATION", help="Start no new run after this much time.")
 @click.option(
@@ -68,32 +70,40 @@ def worst_command(
 
     Results and exit codes are the same as for `run`: a failure at any offset fails the scenario.
     """
-    search = Search(seed=chosen_seed(seed, None), runs=runs or (_MOST if lasting else _RUNS), lasting=_budget(lasting))
-    variables = pairs(given, option="--var")
+    search = WorstOffsetSearch(
+        seed=choose_seed(seed, None),
+        runs=runs or (_MAX_RUNS if lasting else _DEFAULT_RUNS),
+        time_budget=_parse_time_budget(lasting),
+    )
+    variables = parse_key_values(given, option="--var")
     target = TargetOptions(file=file, environment=environment, variables=variables, allow_commands=allow, history=history)
-    with search_worst_offset(target, name, search, spread=window(spread, option="--spread"), out=out) as reported:
-        code = show(reported, form=form)
+    with search_worst_offset(
+        target, name, search, spread=parse_nonnegative_duration(spread, option="--spread"), out=out
+    ) as reported:
+        code = print_verdict(reported, output_format=form)
     where = ["--file", str(file), *(["--env", environment] if environment else []), *(f"--var={pair}" for pair in given)]
-    _tell(reported.results.verdict, ["run", reported.results.started.scenarios[0].id, *where, "--seed", str(search.seed)])
+    _log_worst_offset(
+        reported.results.verdict, ["run", reported.results.started.scenarios[0].id, *where, "--seed", str(search.seed)]
+    )
     return code
 
 
-def _budget(lasting: str | None) -> Duration | None:
+def _parse_time_budget(text: str | None) -> Duration | None:
     """Parse ``--for``, the time limit of the search, if it was given. Raises UsageError unless it is above zero."""
-    if lasting is None:
+    if text is None:
         return None
-    if (found := window(lasting, option="--for")).ns:
-        return found
-    raise UsageError(f"--for {lasting} leaves no time for a run", hint="for example, --for 20m")
+    if (budget := parse_nonnegative_duration(text, option="--for")).ns:
+        return budget
+    raise UsageError(f"--for {text} leaves no time for a run", hint="for example, --for 20m")
 
 
-def _tell(said: InvocationVerdict, again: Sequence[str]) -> None:
+def _log_worst_offset(verdict: InvocationVerdict, rerun_args: Sequence[str]) -> None:
     """Log the worst injection offset, the recovery time measured there, and the command that repeats it."""
-    worst = worst_strike(said.runs)
+    worst = find_worst_run(verdict.runs)
     if worst is None:
         logger.warning("no run measured a recovery time, so there is no worst offset")
         return
     run, finding = worst
     moment = Duration(run.moment or 0)
     logger.info(f"\nthe worst injection offset is {format_injection_offset(moment.ns, run.spread or 0)}: {finding.sentence}")
-    logger.info(f"to repeat it: {shlex.join(['meshkit-chaos', *again, '--moment', str(moment)])}")
+    logger.info(f"to repeat it: {shlex.join(['meshkit-chaos', *rerun_args, '--moment', str(moment)])}")

@@ -40,7 +40,7 @@ def render_problems(problems: Iterable[Problem], sources: Mapping[str, bytes]) -
 def _format_problem(problem: Problem, lines: list[str]) -> str:
     """Format one problem with its source line, a caret and its hint."""
     head = (
-        f"{sanitise_for_terminal(problem.place)}: {problem.severity}: {sanitise_for_terminal(problem.message)} "
+        f"{sanitise_for_terminal(problem.location)}: {problem.severity}: {sanitise_for_terminal(problem.message)} "
         f"[{problem.rule}]\n"
     )
     hint = f"  hint: {sanitise_for_terminal(problem.hint)}\n" if problem.hint else ""

@@ -11,7 +11,7 @@ from meshkit_chaos.clock import SystemClock, ulid
 from meshkit_chaos.environments.command_allowlist import build_allowlist, environment_commands
 from meshkit_chaos.environments.kinds.driver import EnvironmentRequest, load_driver
 from meshkit_chaos.environments.protocol import Environment
-from meshkit_chaos.input_files import load_environment_alone
+from meshkit_chaos.input_files import load_environment_file
 
 
 def deploying(file: Path) -> Callable[[], AbstractAsyncContextManager[Environment]]:
@@ -19,7 +19,7 @@ def deploying(file: Path) -> Callable[[], AbstractAsyncContextManager[Environmen
 
     @asynccontextmanager
     async def deploy() -> AsyncIterator[Environment]:
-        description = load_environment_alone(file)
+        description = load_environment_file(file)
         with tempfile.TemporaryDirectory(prefix="meshkit-chaos-conformance-") as folder:
             request = EnvironmentRequest(
                 description=description,

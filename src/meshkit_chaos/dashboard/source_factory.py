@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from meshkit_chaos.clock import SystemClock
-from meshkit_chaos.gate.input_files import forms, read_policy
+from meshkit_chaos.gate.input_files import build_scenario_sources, read_policy
 from meshkit_chaos.gate.release_check import Gate
 
 if TYPE_CHECKING:
@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from meshkit_chaos.history.repository import History
 
 
-def sources(
+def build_sources(
     history: History,
     *,
     policy: Path | None,
@@ -51,7 +51,7 @@ def sources(
 
     rules = read_policy(policy, policy_ref) if policy else None
     gate = Gate(policy_ref=policy_ref, overrides=overrides, overrides_ref=overrides_ref, signers=allowed_signers, log=log)
-    kept = GateLog(log) if log is not None else None
+    gate_log = GateLog(log) if log is not None else None
     clock = SystemClock()
     return DataSources(
         reader=RenamingReader(
@@ -65,10 +65,10 @@ def sources(
         deliveries=Outbox(history.database).newest,
         in_progress=(lambda: RunWatcher(runs, clock).read_load().runs) if runs is not None else None,
         gate_files=GateFiles(
-            overrides=gate.file,
-            log=lambda: kept.read() if kept is not None else None,
+            overrides=gate.load_overrides_file,
+            log=lambda: gate_log.read() if gate_log is not None else None,
             decide=partial(gate.decide, history),
-            forms=lambda: forms(history, rules, policy_ref if rules is not None else None),
+            forms=lambda: build_scenario_sources(history, rules, policy_ref if rules is not None else None),
             decisions=StoredDecisions(history.store).newest,
         ),
     )

@@ -17,16 +17,25 @@ from multiprocessing import get_context
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from meshkit_chaos.campaign.campaign import Campaign, RunOf, run_campaign
+from meshkit_chaos.campaign.campaign import Campaign, run_campaign
+from meshkit_chaos.campaign.campaign import RunRequest as RunOf
 from meshkit_chaos.clock import ManualClock, SystemClock
-from meshkit_chaos.demo_history.git_repository import Repository
-from meshkit_chaos.demo_history.notifications import DemoTeller, Receivers
-from meshkit_chaos.demo_history.simulated_nights import ACCEPTED, AWAY, NIGHTS, REFUSED, Night, nights, world
+from meshkit_chaos.demo_history.git_repository import DemoRepository
+from meshkit_chaos.demo_history.notifications import DemoNotifier, WebhookReceivers
+from meshkit_chaos.demo_history.simulated_nights import (
+    NIGHT_COUNT,
+    OVERRIDE_NIGHT,
+    RECEIVER_OUTAGE_NIGHT,
+    REJECTION_NIGHT,
+    Night,
+    build_world,
+    list_nights,
+)
 from meshkit_chaos.environments.kinds.simulated.scripted_environment import ScriptedEnvironment, simulated_description
 from meshkit_chaos.environments.virtual_time import VirtualClock, VirtualTimeLoop, run_in_virtual_time
-from meshkit_chaos.execution.run_targets import environment_class, sampler_for
-from meshkit_chaos.execution.scenario_tests import short_lived_folder
-from meshkit_chaos.input_files import SCENARIOS, load_both
+from meshkit_chaos.execution.run_targets import build_sampler, compute_environment_class
+from meshkit_chaos.execution.scenario_tests import find_ram_disk
+from meshkit_chaos.input_files import SCENARIOS, load_scenarios_and_environment
 from meshkit_chaos.json_codec import to_plain_data
 from meshkit_chaos.judge.verdict import Verdict
 from meshkit_chaos.logs import logger
@@ -44,44 +53,44 @@ if TYPE_CHECKING:
 _MINUTE: Final = 60 * 10**9
 _HOUR: Final = 60 * _MINUTE
 _DAY: Final = 24 * _HOUR
-_DUE: Final = 2 * _HOUR + 17 * _MINUTE
-_RELEASE_LATER: Final = 25 * _MINUTE
-_TAKEN_AFTER: Final = 10 * _MINUTE
+_NIGHTLY_START: Final = 2 * _HOUR + 17 * _MINUTE
+_RELEASE_BRANCH_DELAY: Final = 25 * _MINUTE
+_IMPORT_DELAY: Final = 10 * _MINUTE
 """The time from the start of a nightly run until its results are imported and the gate decides."""
-_ALL_AFTER: Final = _HOUR
-_WATCH_AFTER: Final = 6 * _HOUR + 30 * _MINUTE
-_ACCEPTED_AFTER: Final = 8 * _HOUR
-_MOST_WORKERS: Final = 8
-_DECIDED: Final = 30
+_NIGHT_DURATION: Final = _HOUR
+_WATCH_DELAY: Final = 6 * _HOUR + 30 * _MINUTE
+_OVERRIDE_DELAY: Final = 8 * _HOUR
+_MAX_WORKERS: Final = 8
+_GATED_NIGHTS: Final = 30
 """The number of most recent nights that are followed by a gate decision."""
 
 
-class _Quiet:
+class _SilentListener:
     """A campaign listener that ignores all events, because individual simulated runs are not worth reporting."""
 
-    def began(self, scenario: Scenario, number: int) -> None: ...
-    def judged(self, verdict: Verdict) -> None: ...
+    def on_run_started(self, scenario: Scenario, number: int) -> None: ...
+    def on_verdict(self, verdict: Verdict) -> None: ...
     def refused(self, scenario: Scenario, reason: str) -> None: ...
 
 
-def make_history(folder: Path, *, count: int, day: int | None) -> None:
+def generate_history(folder: Path, *, count: int, day: int | None) -> None:
     """Generate the demo history of the newest ``count`` nights in ``folder``, and log the progress.
 
     ``day`` is any time on the day of the newest night, in wall-clock nanoseconds. If it is None, the newest night is the last
     one that has ended.
     """
-    with importlib.resources.as_file(importlib.resources.files("meshkit_chaos") / "demo" / "history") as shipped:
-        for document in shipped.iterdir():
-            (folder / document.name).write_bytes(document.read_bytes())
+    with importlib.resources.as_file(importlib.resources.files("meshkit_chaos") / "demo" / "history") as bundled:
+        for file in bundled.iterdir():
+            (folder / file.name).write_bytes(file.read_bytes())
     calendar = _Calendar(count, day)
     logger.info(
-        f"simulating {format_count(len(nights(count)), 'nightly run')} over {format_count(count, 'day')}; 90 days take "
+        f"simulating {format_count(len(list_nights(count)), 'nightly run')} over {format_count(count, 'day')}; 90 days take "
         "about a minute"
     )
-    with tempfile.TemporaryDirectory(prefix="meshkit-chaos-nights-", dir=short_lived_folder()) as temporary:
-        _run_all(folder / SCENARIOS, Path(temporary), calendar)
-        _take_in(folder, Path(temporary), calendar)
-    logger.info(f"{format_count(len(nights(count)), 'nightly run')} stored in {folder / 'chaos-history'}")
+    with tempfile.TemporaryDirectory(prefix="meshkit-chaos-nights-", dir=find_ram_disk()) as temporary:
+        _simulate_all_nights(folder / SCENARIOS, Path(temporary), calendar)
+        _replay_nights(folder, Path(temporary), calendar)
+    logger.info(f"{format_count(len(list_nights(count)), 'nightly run')} stored in {folder / 'chaos-history'}")
 
 
 class _Calendar:
@@ -92,46 +101,48 @@ class _Calendar:
         completed night.
         """
         self.now = SystemClock().wall_ns() if day is None else (day // _DAY + 1) * _DAY - 1
-        self.first = NIGHTS - count
-        self._newest = self.now // _DAY * _DAY + _DUE
-        if self._newest + _ALL_AFTER > self.now:
+        self.first = NIGHT_COUNT - count
+        self._newest = self.now // _DAY * _DAY + _NIGHTLY_START
+        if self._newest + _NIGHT_DURATION > self.now:
             self._newest -= _DAY
 
-    def day(self, number: int) -> int:
+    def scheduled_time(self, number: int) -> int:
         """Return the scheduled start of the night with this number, in wall-clock nanoseconds."""
-        return self._newest - (NIGHTS - 1 - number) * _DAY
+        return self._newest - (NIGHT_COUNT - 1 - number) * _DAY
 
-    def began(self, night: Night) -> int:
+    def start_time(self, night: Night) -> int:
         """Return the start of a nightly run in wall-clock nanoseconds. The release branch starts later than main."""
-        return self.day(night.number) + (0 if night.branch == "main" else _RELEASE_LATER)
+        return self.scheduled_time(night.number) + (0 if night.branch == "main" else _RELEASE_BRANCH_DELAY)
 
-    def days(self) -> Iterator[tuple[int, tuple[Night, ...]]]:
+    def iter_days(self) -> Iterator[tuple[int, tuple[Night, ...]]]:
         """Yield the number of each day, oldest first, with the nightly runs of that day."""
-        every = nights(NIGHTS - self.first)
-        for number in range(self.first, NIGHTS):
-            yield number, tuple(night for night in every if night.number == number)
+        all_nights = list_nights(NIGHT_COUNT - self.first)
+        for number in range(self.first, NIGHT_COUNT):
+            yield number, tuple(night for night in all_nights if night.number == number)
 
 
-def _run_all(file: Path, out: Path, calendar: _Calendar) -> None:
+def _simulate_all_nights(scenario_file: Path, out: Path, calendar: _Calendar) -> None:
     """Simulate every nightly run of the calendar in parallel processes, each into its own directory in ``out``."""
-    given = [(file, out / night.name, night, calendar.began(night)) for _, ran in calendar.days() for night in ran]
-    side_by_side = min(_MOST_WORKERS, os.cpu_count() or 1)
-    with ProcessPoolExecutor(side_by_side, mp_context=get_context("spawn")) as workers:
-        for done, _ in enumerate(workers.map(_run, *zip(*given, strict=True)), start=1):
+    jobs = [
+        (scenario_file, out / night.name, night, calendar.start_time(night)) for _, ran in calendar.iter_days() for night in ran
+    ]
+    worker_count = min(_MAX_WORKERS, os.cpu_count() or 1)
+    with ProcessPoolExecutor(worker_count, mp_context=get_context("spawn")) as workers:
+        for done, _ in enumerate(workers.map(_simulate_night, *zip(*jobs, strict=True)), start=1):
             if done % 10 == 0:
-                logger.info(f"{done} of {len(given)} runs done")
+                logger.info(f"{done} of {len(jobs)} runs done")
 
 
-def _run(file: Path, out: Path, night: Night, at: int) -> None:
+def _simulate_night(scenario_file: Path, out: Path, night: Night, start_ns: int) -> None:
     """Run all scenarios of one simulated night and write the results to ``out``. This runs in a worker process."""
-    scenarios, described, _ = load_both(file, None)
-    mesh = simulated_description(described)
-    clock = ManualClock(wall_ns=at)
+    scenarios, description, _ = load_scenarios_and_environment(scenario_file, None)
+    mesh = simulated_description(description)
+    clock = ManualClock(wall_ns=start_ns)
     campaign = Campaign(
         out=out,
         scenarios=scenarios.scenarios,
         environment=mesh,
-        environment_class=environment_class(mesh),
+        environment_class=compute_environment_class(mesh),
         capabilities=Capabilities(
             members=tuple(member.name for member in mesh.members),
             levers=("kill", "start", "pause", "resume"),
@@ -140,19 +151,19 @@ def _run(file: Path, out: Path, night: Night, at: int) -> None:
         seed=night.number,
         subject=night.subject,
         selection=(),
-        file=file.name,
+        file=scenario_file.name,
         file_digest=scenarios.digest,
-        execute=lambda plan, run: _execute(plan, run, night, clock),
-        listener=_Quiet(),
+        execute=lambda plan, run: _simulate_run(plan, run, night, clock),
+        listener=_SilentListener(),
     )
     run_campaign(campaign, clock)
 
 
-def _execute(plan: Plan, run: RunOf, night: Night, wall: ManualClock) -> None:
+def _simulate_run(plan: Plan, run: RunOf, night: Night, wall_clock: ManualClock) -> None:
     """Execute one run in virtual time, starting at the time of ``wall_clock``, and advance that clock by its duration."""
     loop = VirtualTimeLoop()
-    clock = VirtualClock(loop, wall_ns=wall.wall_ns())
-    behaviour = world(night, plan.scenario.id, run.repeat)
+    clock = VirtualClock(loop, wall_ns=wall_clock.wall_ns())
+    behaviour = build_world(night, plan.scenario.id, run.repeat)
     mesh = ScriptedEnvironment(
         plan.environment, behaviour, clock, marker=run.run, probes=unique_probes(plan.scenario.indicators)
     )
@@ -164,17 +175,17 @@ def _execute(plan: Plan, run: RunOf, night: Night, wall: ManualClock) -> None:
         deployed=True,
         environment_id=plan.environment.name,
         environment_folder="environment",
-        environment_class=environment_class(plan.environment),
+        environment_class=compute_environment_class(plan.environment),
         subject=run.subject,
         repeat=run.repeat,
-        make_sampler=lambda: sampler_for(plan, mesh, clock),
+        make_sampler=lambda: build_sampler(plan, mesh, clock),
         readers=(mesh.on_event,),
         watched=False,
         flush_every_s=FLUSH_IN_VIRTUAL_TIME_S,
     )
-    began = clock.monotonic_ns()
+    started = clock.monotonic_ns()
     run_in_virtual_time(loop, _run_and_close(order, mesh, clock))
-    wall.advance_to(wall.monotonic_ns() + clock.monotonic_ns() - began)
+    wall_clock.advance_to(wall_clock.monotonic_ns() + clock.monotonic_ns() - started)
 
 
 async def _run_and_close(order: RunRequest, mesh: ScriptedEnvironment, clock: VirtualClock) -> None:
@@ -185,89 +196,93 @@ async def _run_and_close(order: RunRequest, mesh: ScriptedEnvironment, clock: Vi
         await mesh.close()
 
 
-def _take_in(folder: Path, results: Path, calendar: _Calendar) -> None:
+def _replay_nights(folder: Path, results: Path, calendar: _Calendar) -> None:
     """Import the nights into the history in order, with the notifications and gate decisions that each would have caused."""
     from meshkit_chaos.history.project_history import open_history  # noqa: PLC0415  # start-up time
 
-    clock = ManualClock(wall_ns=calendar.day(calendar.first) - _HOUR)
+    clock = ManualClock(wall_ns=calendar.scheduled_time(calendar.first) - _HOUR)
     logger.info("importing the results, sending notifications and checking the gate")
-    with open_history(str(folder / "chaos-history"), make=True) as history, ExitStack() as opened:
-        teller = DemoTeller(history, folder / "chaos-notify.yaml", clock, Receivers(clock), opened)
-        mornings = _Mornings(history, Repository(folder, at=clock.wall_ns()), teller, folder / "chaos-gate-log.jsonl", clock)
-        for number, ran in calendar.days():
+    with open_history(str(folder / "chaos-history"), make=True) as history, ExitStack() as stack:
+        notifier = DemoNotifier(history, folder / "chaos-notify.yaml", clock, WebhookReceivers(clock), stack)
+        pipeline = _PostRunPipeline(
+            history, DemoRepository(folder, at=clock.wall_ns()), notifier, folder / "chaos-gate-log.jsonl", clock
+        )
+        for number, ran in calendar.iter_days():
             for night in ran:
-                _until(clock, calendar.began(night) + _TAKEN_AFTER)
-                mornings.after(night, results / night.name)
+                _advance_clock(clock, calendar.start_time(night) + _IMPORT_DELAY)
+                pipeline.after(night, results / night.name)
                 shutil.rmtree(results / night.name)
-            if calendar.day(number) + _WATCH_AFTER <= calendar.now:
-                _until(clock, calendar.day(number) + _WATCH_AFTER)
-                mornings.watch(number)
-            if number == ACCEPTED:
-                _until(clock, calendar.day(number) + _ACCEPTED_AFTER)
-                mornings.accept(ran[0])
+            if calendar.scheduled_time(number) + _WATCH_DELAY <= calendar.now:
+                _advance_clock(clock, calendar.scheduled_time(number) + _WATCH_DELAY)
+                pipeline.check_missing_nightly(number)
+            if number == OVERRIDE_NIGHT:
+                _advance_clock(clock, calendar.scheduled_time(number) + _OVERRIDE_DELAY)
+                pipeline.override_and_recheck(ran[0])
         history.write_deliveries()
 
 
-def _until(clock: ManualClock, at: int) -> None:
+def _advance_clock(clock: ManualClock, at: int) -> None:
     """Advance the clock to the wall-clock time ``at``, unless a slow delivery has already moved it further."""
     clock.advance_to(clock.monotonic_ns() + max(0, at - clock.wall_ns()))
 
 
-class _Mornings:
+class _PostRunPipeline:
     """The steps that follow each simulated nightly run: import its results, check the gate, and send notifications."""
 
-    def __init__(self, history: History, repository: Repository, teller: DemoTeller, log: Path, clock: ManualClock) -> None:
+    def __init__(
+        self, history: History, repository: DemoRepository, notifier: DemoNotifier, log: Path, clock: ManualClock
+    ) -> None:
         from meshkit_chaos.gate.audit_log import GateLog  # noqa: PLC0415  # start-up time
 
-        self._history, self._repository, self._teller, self._clock = history, repository, teller, clock
-        self._policy = repository.policy()
+        self._history, self._repository, self._notifier, self._clock = history, repository, notifier, clock
+        self._policy = repository.load_policy()
         self._log = GateLog(log)
 
     def after(self, night: Night, results: Path) -> None:
         """Import a night's results, check the gate if the night is recent, and deliver the notifications."""
-        self._teller.take_in(results)
-        if night.number >= NIGHTS - _DECIDED:
-            self._decide(night)
-        self._teller.deliver(away=night.number == AWAY)
+        self._notifier.import_results(results)
+        if night.number >= NIGHT_COUNT - _GATED_NIGHTS:
+            self._run_gate(night)
+        self._notifier.deliver(outage=night.number == RECEIVER_OUTAGE_NIGHT)
 
-    def watch(self, number: int) -> None:
+    def check_missing_nightly(self, number: int) -> None:
         """Send a notification if the nightly run with this number did not take place."""
         from meshkit_chaos.notify.missing_nightly_decisions import decide_nightly  # noqa: PLC0415  # start-up time
 
-        nightly, routing = self._policy.nightly, self._teller.routing
+        nightly, routing = self._policy.nightly, self._notifier.routing
         assert nightly is not None, "our own file"
-        self._teller.tell(
+        self._notifier.enqueue(
             lambda history, deliveries, now: decide_nightly(
                 nightly, history=history, deliveries=deliveries, routing=routing, now=now
             )
         )
-        self._teller.deliver(refused=number == REFUSED)
+        self._notifier.deliver(rejected=number == REJECTION_NIGHT)
 
-    def accept(self, night: Night) -> None:
+    def override_and_recheck(self, night: Night) -> None:
         """Commit an override for the night's failure, check the gate again an hour later, and deliver the notifications."""
-        self._repository.accept(at=self._clock.wall_ns())
-        _until(self._clock, self._clock.wall_ns() + _HOUR)
-        self._decide(night)
-        self._teller.deliver()
+        self._repository.commit_override(at=self._clock.wall_ns())
+        _advance_clock(self._clock, self._clock.wall_ns() + _HOUR)
+        self._run_gate(night)
+        self._notifier.deliver()
 
-    def _decide(self, night: Night) -> None:
+    def _run_gate(self, night: Night) -> None:
         """Check the gate for the night's build, log the decision, and queue notifications about it and about overrides."""
         from meshkit_chaos.notify.gate_decisions import decide_gate, decide_overrides  # noqa: PLC0415  # start-up time
 
-        overrides, routing = self._repository.overrides(), self._teller.routing
-        decision = self._decision(night)
+        overrides, routing = self._repository.load_overrides(), self._notifier.routing
+        decision = self._evaluate_gate(night)
         self._log.append("decision", to_plain_data(decision), at=decision.at)
-        self._teller.tell(
+        self._notifier.enqueue(
             lambda history, deliveries, now: (
                 *decide_gate(decision, history=history, deliveries=deliveries, routing=routing, now=now),
                 *decide_overrides(overrides, history=history, deliveries=deliveries, routing=routing, now=now),
             )
         )
 
-    def _decision(self, night: Night) -> Decision:
+    def _evaluate_gate(self, night: Night) -> Decision:
         """Return the gate's decision for the night's build at the current simulated time."""
         from meshkit_chaos.gate.decision_pipeline import evaluate_gate  # noqa: PLC0415  # start-up time
         from meshkit_chaos.gate.release_candidate import Subject  # noqa: PLC0415  # start-up time
 
         subject, now = Subject(pairs=night.subject), self._clock.wall_ns()
-        return evaluate_gate(self._history, self._policy, subject, now, self._repository.overrides())
+        return evaluate_gate(self._history, self._policy, subject, now, self._repository.load_overrides())

@@ -30,13 +30,13 @@ if TYPE_CHECKING:
     from meshkit_chaos.notify.settings import Routing
 
 _SECRET: Final = "only-for-this-demo"  # noqa: S105  # protects nothing: this process is both sender and receiver
-_AWAY: Final = 4
+_OUTAGE_REQUESTS: Final = 4
 """The number of requests that are answered with 503 on the night of the receiver outage."""
-_PATIENCE_NS: Final = 3600 * 10**9
+_RETRY_PERIOD_NS: Final = 3600 * 10**9
 """How long each night keeps retrying messages that are not delivered immediately."""
 
 
-class Receivers:
+class WebhookReceivers:
     """The demo's two webhook receivers, for the team and for the on-call engineer.
 
     If ``refuses`` is set, the on-call receiver rejects all messages. ``away`` is the number of upcoming requests that fail with
@@ -49,48 +49,48 @@ class Receivers:
         self.away = 0
 
     @contextmanager
-    def listening(self) -> Iterator[str]:
+    def run_in_background(self) -> Iterator[str]:
         """Run the receivers in a background thread inside the block, and yield their base URL.
 
         Raises CannotRun if they cannot listen on loopback.
         """
-        ready, over = threading.Event(), asyncio.Event()
-        found: list[tuple[str, asyncio.AbstractEventLoop]] = []
+        ready, stop = threading.Event(), asyncio.Event()
+        started: list[tuple[str, asyncio.AbstractEventLoop]] = []
 
         async def serve() -> None:
             """Serve webhook requests on loopback until the stop event is set."""
             from meshkit_chaos.measure.loopback_server import serve_on_loopback  # noqa: PLC0415  # start-up time
 
-            async with serve_on_loopback(self._answer) as url:
-                found.append((url, asyncio.get_running_loop()))
+            async with serve_on_loopback(self._handle_request) as url:
+                started.append((url, asyncio.get_running_loop()))
                 ready.set()
-                await over.wait()
+                await stop.wait()
 
-        broke: list[OSError] = []
+        errors: list[OSError] = []
 
         def listen() -> None:
             """Run the server's event loop in the current thread, and record any OSError."""
             try:
                 asyncio.run(serve())
             except OSError as error:
-                broke.append(error)
+                errors.append(error)
             finally:
                 ready.set()  # unblock the caller even if the server failed
 
         thread = threading.Thread(target=listen, name="receivers", daemon=True)
         thread.start()
         ready.wait()
-        if not found:
-            told = f"the demo's notification receivers cannot listen on loopback: {broke}"
-            raise CannotRun(told, hint="allow this process to listen on 127.0.0.1")
-        url, loop = found[0]
+        if not started:
+            message = f"the demo's notification receivers cannot listen on loopback: {errors}"
+            raise CannotRun(message, hint="allow this process to listen on 127.0.0.1")
+        url, loop = started[0]
         try:
             yield url
         finally:
-            loop.call_soon_threadsafe(over.set)
+            loop.call_soon_threadsafe(stop.set)
             thread.join()
 
-    async def _answer(self, request: Request) -> HttpResponse:
+    async def _handle_request(self, request: Request) -> HttpResponse:
         """Respond to a webhook request: verify its signature, and then accept it or simulate an outage or a rejection."""
         from meshkit_chaos.measure.loopback_server import HttpResponse  # noqa: PLC0415  # start-up time
         from meshkit_chaos.notify.signing import HEADER, verified  # noqa: PLC0415  # start-up time
@@ -106,46 +106,52 @@ class Receivers:
         return HttpResponse.from_json({"taken": request.headers.get("idempotency-key", "")})
 
 
-class DemoTeller:
+class DemoNotifier:
     """A notifier that queues and delivers the demo's messages at the time of the simulated clock."""
 
-    def __init__(self, history: History, routes: Path, clock: ManualClock, receivers: Receivers, opened: ExitStack) -> None:
+    def __init__(
+        self, history: History, routes: Path, clock: ManualClock, receivers: WebhookReceivers, stack: ExitStack
+    ) -> None:
         """Load the routes file, start the receivers (``stack`` stops them), and open a sender for each channel."""
         from meshkit_chaos.measure.server_access import SourceSecrets  # noqa: PLC0415  # start-up time
         from meshkit_chaos.notify.channels.sender_context import SenderContext  # noqa: PLC0415  # start-up time
 
         self._history, self._clock, self._receivers = history, clock, receivers
-        self.routing = _routing(routes)
-        url = opened.enter_context(receivers.listening())
-        named = {"DEMO_TEAM_URL": f"{url}/team", "DEMO_ON_CALL_URL": f"{url}/on-call", "DEMO_SECRET": _SECRET}
-        around = SenderContext(secrets=SourceSecrets(folder=routes.parent, variables=named), clock=clock, folder=routes.parent)
-        self._senders: dict[str, Sender] = {one.id: one.open(around) for one in self.routing.channels}
+        self.routing = _load_routes(routes)
+        url = stack.enter_context(receivers.run_in_background())
+        variables = {"DEMO_TEAM_URL": f"{url}/team", "DEMO_ON_CALL_URL": f"{url}/on-call", "DEMO_SECRET": _SECRET}
+        context = SenderContext(
+            secrets=SourceSecrets(folder=routes.parent, variables=variables), clock=clock, folder=routes.parent
+        )
+        self._senders: dict[str, Sender] = {one.id: one.open(context) for one in self.routing.channels}
 
     def now(self, _: object = None) -> int:
         """Return the simulated wall-clock time in nanoseconds."""
         return self._clock.wall_ns()
 
-    def take_in(self, results: Path) -> None:
+    def import_results(self, results: Path) -> None:
         """Import a results directory into the history and queue its notifications, in one transaction."""
         from meshkit_chaos.notify.result_ingestion import decide_and_enqueue  # noqa: PLC0415  # start-up time
-        from meshkit_chaos.notify.triggers import by_results  # noqa: PLC0415  # start-up time
+        from meshkit_chaos.notify.triggers import build_results_trigger  # noqa: PLC0415  # start-up time
 
-        decide = by_results(self.routing)
+        decide = build_results_trigger(self.routing)
 
-        def within(connection: Connection, invocation: PastInvocation, scenarios: tuple[PastScenario, ...], _: object) -> None:
+        def enqueue_for_invocation(
+            connection: Connection, invocation: PastInvocation, scenarios: tuple[PastScenario, ...], _: object
+        ) -> None:
             """Queue the notifications for an imported invocation, within the import's transaction."""
             decide_and_enqueue(connection, decide(invocation, scenarios), area=MAIN_AREA, invocation=invocation, now=self.now)
 
-        self._history.add(results, hook=within)
+        self._history.add(results, hook=enqueue_for_invocation)
 
-    def tell(self, decide: Decider) -> None:
+    def enqueue(self, decide: Decider) -> None:
         """Queue the notifications that ``decide`` selects, based on the current history."""
         from meshkit_chaos.notify.result_ingestion import decide_and_enqueue  # noqa: PLC0415  # start-up time
 
         with self._history.database.writing() as connection:
             decide_and_enqueue(connection, decide, area=MAIN_AREA, now=self.now)
 
-    def deliver(self, *, away: bool = False, refused: bool = False) -> None:
+    def deliver(self, *, outage: bool = False, rejected: bool = False) -> None:
         """Send the pending messages. A message that is not delivered within an hour waits for the next night.
 
         ``outage`` and ``rejected`` make the receivers simulate an outage or a rejection.
@@ -153,27 +159,27 @@ class DemoTeller:
         from meshkit_chaos.notify.outbox import Outbox  # noqa: PLC0415  # start-up time
         from meshkit_chaos.notify.outbox_workers import ChannelWorker, RecordingObserver, WorkerOptions  # noqa: PLC0415  # start-up time
 
-        self._receivers.away, self._receivers.refuses = _AWAY if away else 0, refused
-        outbox, heard = Outbox(self._history.database, now=self.now), RecordingObserver()
-        going = WorkerOptions(rng=lambda: 0.5, worker="demo")
+        self._receivers.away, self._receivers.refuses = _OUTAGE_REQUESTS if outage else 0, rejected
+        outbox, observer = Outbox(self._history.database, now=self.now), RecordingObserver()
+        settings = WorkerOptions(rng=lambda: 0.5, worker="demo")
         for channel, sender in self._senders.items():
-            self._bring(ChannelWorker(channel, sender, outbox, options=going, observer=heard))
-        for bug in heard.bugs:
+            self._drain_channel(ChannelWorker(channel, sender, outbox, options=settings, observer=observer))
+        for bug in observer.bugs:
             raise bug
 
-    def _bring(self, courier: ChannelWorker) -> None:
+    def _drain_channel(self, courier: ChannelWorker) -> None:
         """Deliver one channel's messages, advancing the simulated clock until none remain or the retry period ends."""
         from meshkit_chaos.notify.outbox_claims import Wait  # noqa: PLC0415  # start-up time
 
-        until = self._clock.wall_ns() + _PATIENCE_NS
+        deadline = self._clock.wall_ns() + _RETRY_PERIOD_NS
         while (step := courier.step()) is not None:
             pause = step.until - step.at if isinstance(step, Wait) else 10**8
-            if self._clock.wall_ns() + pause > until:
+            if self._clock.wall_ns() + pause > deadline:
                 return
             self._clock.advance_to(self._clock.monotonic_ns() + pause)
 
 
-def _routing(routes: Path) -> Routing:
+def _load_routes(routes: Path) -> Routing:
     """Load the demo's bundled routes file."""
     from meshkit_chaos.notify.routes_loader import load_routing  # noqa: PLC0415  # start-up time
 

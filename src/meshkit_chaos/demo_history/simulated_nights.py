@@ -18,28 +18,28 @@ from meshkit_chaos.promql import make_labels
 from meshkit_chaos.scenario.simulated_world import HealthGauge, World, WorldSeries, WorldWindow
 from meshkit_chaos.slo import Duration
 
-NIGHTS: Final = 90
-MISSING: Final = frozenset({23, 24, 57, 79})
+NIGHT_COUNT: Final = 90
+MISSING_NIGHTS: Final = frozenset({23, 24, 57, 79})
 """The nights on which the CI runner was down and nothing ran."""
-RELEASED: Final = 45
-BRANCHED: Final = 60
+VERSION_1_1_NIGHT: Final = 45
+VERSION_1_2_NIGHT: Final = 60
 """The night on which main becomes version 1.2, and 1.1 becomes a release branch."""
 RELEASE_NIGHTS: Final = (61, 65, 69, 73, 77, 81, 85, 88)
 """The nights on which the release branch is also tested."""
 STEP, CREEP, OFTEN = 62, 50, 70
 """Leaders are replaced twice as late; rebalancing takes 3 % longer each night; the replica fails every other time."""
-ACCEPTED: Final = 84
+OVERRIDE_NIGHT: Final = 84
 """The night whose build receives an override for its slower rebalancing."""
-BLIND: Final = {12: "death-is-gossiped", 39: "shards-find-owners", 66: "leader-paused"}
+SCRAPE_FAILURES: Final = {12: "death-is-gossiped", 39: "shards-find-owners", 66: "leader-paused"}
 """The scenario whose scrapes fail during the fault, by night."""
-DOUBLED: Final = {31: "leader-killed"}
+SPLIT_BRAINS: Final = {31: "leader-killed"}
 """The scenario that starts with two leaders before any fault is injected, by night."""
-AWAY: Final = 85
+RECEIVER_OUTAGE_NIGHT: Final = 85
 """The night on which the notification receivers are unavailable for some minutes."""
-REFUSED: Final = 79
+REJECTION_NIGHT: Final = 79
 """The night on which the on-call receiver rejects its messages."""
 _SECOND: Final = 10**9
-_USUAL: Final = {
+_TYPICAL_RECOVERY_S: Final = {
     "leader-killed": 1.2,
     "leader-paused": 1.3,
     "death-is-gossiped": 1.1,
@@ -81,57 +81,61 @@ class Night(Struct, frozen=True, kw_only=True):
         return {"version": self.version, "commit": self.commit, "branch": self.branch}
 
 
-def nights(newest: int = NIGHTS) -> tuple[Night, ...]:
+def list_nights(count: int = NIGHT_COUNT) -> tuple[Night, ...]:
     """Return the nightly runs that took place in the last ``count`` nights, oldest first."""
-    first = NIGHTS - newest
-    ran = [night for number in range(first, NIGHTS) if number not in MISSING for night in _of(number)]
+    first = NIGHT_COUNT - count
+    ran = [
+        night for number in range(first, NIGHT_COUNT) if number not in MISSING_NIGHTS for night in _build_nightly_runs(number)
+    ]
     return tuple(ran)
 
 
-def _of(number: int) -> tuple[Night, ...]:
+def _build_nightly_runs(number: int) -> tuple[Night, ...]:
     """Return the runs of the night with this number: one for main, and on some nights one for the release branch."""
-    version = "1.0" if number < RELEASED else "1.1" if number < BRANCHED else "1.2"
-    main = Night(number=number, build=number, version=version, commit=commit(number))
+    version = "1.0" if number < VERSION_1_1_NIGHT else "1.1" if number < VERSION_1_2_NIGHT else "1.2"
+    main = Night(number=number, build=number, version=version, commit=fake_commit_hash(number))
     if number not in RELEASE_NIGHTS:
         return (main,)
-    fixed = commit(number, "release/1.1")
-    return (main, Night(number=number, build=BRANCHED - 1, version="1.1", commit=fixed, branch="release/1.1"))
+    release_commit = fake_commit_hash(number, "release/1.1")
+    return (main, Night(number=number, build=VERSION_1_2_NIGHT - 1, version="1.1", commit=release_commit, branch="release/1.1"))
 
 
-def commit(number: int, branch: str = "main") -> str:
+def fake_commit_hash(number: int, branch: str = "main") -> str:
     """Return the deterministic, made-up hash of a branch's newest commit on the night with this number."""
-    told = f"night {number}" if branch == "main" else f"night {number} of {branch}"
-    return hashlib.sha1(told.encode(), usedforsecurity=False).hexdigest()
+    label = f"night {number}" if branch == "main" else f"night {number} of {branch}"
+    return hashlib.sha1(label.encode(), usedforsecurity=False).hexdigest()
 
 
-def world(night: Night, scenario: str, repeat: int) -> World:
+def build_world(night: Night, scenario: str, repeat: int) -> World:
     """Return the simulated system's behaviour for one run, including how long it takes to recover from the fault."""
-    draw = _draw(night, scenario, repeat)
-    lasting = _USUAL[scenario] * (0.85 + 0.3 * draw)
+    noise = _pseudo_random(night, scenario, repeat)
+    recovery_s = _TYPICAL_RECOVERY_S[scenario] * (0.85 + 0.3 * noise)
     if scenario in ("leader-killed", "leader-paused") and night.build >= STEP:
-        lasting *= 2
+        recovery_s *= 2
     if scenario == "rebalanced-after-restart" and night.build >= CREEP:
-        lasting *= 1.03 ** (night.build - CREEP)
-    if scenario == "replica-catches-up" and _fails(night, repeat):
-        lasting = 5.5
-    away = (WorldWindow(lasting=Duration(round(lasting * _SECOND))),)
+        recovery_s *= 1.03 ** (night.build - CREEP)
+    if scenario == "replica-catches-up" and _should_replica_fail(night, repeat):
+        recovery_s = 5.5
+    outage = (WorldWindow(lasting=Duration(round(recovery_s * _SECOND))),)
     main = night.branch == "main"
     return World(
-        election=Duration(round(lasting * _SECOND)),
-        out_of_order=away,
-        scrapes_fail=(WorldWindow(lasting=Duration(20 * _SECOND)),) if main and BLIND.get(night.number) == scenario else (),
-        two_leaders=(WorldWindow(mark="start"),) if main and DOUBLED.get(night.number) == scenario else (),
+        election=Duration(round(recovery_s * _SECOND)),
+        out_of_order=outage,
+        scrapes_fail=(WorldWindow(lasting=Duration(20 * _SECOND)),)
+        if main and SCRAPE_FAILURES.get(night.number) == scenario
+        else (),
+        two_leaders=(WorldWindow(mark="start"),) if main and SPLIT_BRAINS.get(night.number) == scenario else (),
         series=_SERIES,
     )
 
 
-def _fails(night: Night, repeat: int) -> bool:
+def _should_replica_fail(night: Night, repeat: int) -> bool:
     """Return whether the flaky replica scenario fails in this run: 8% of runs at first, and 50% after its regression."""
-    return _draw(night, "fails", repeat) < (0.5 if night.build >= OFTEN else 0.08)
+    return _pseudo_random(night, "fails", repeat) < (0.5 if night.build >= OFTEN else 0.08)
 
 
-def _draw(night: Night, what: str, repeat: int) -> float:
+def _pseudo_random(night: Night, label: str, repeat: int) -> float:
     """Return a pseudo-random number from 0 to 1 that depends only on the arguments."""
-    where = "" if night.branch == "main" else f" {night.branch}"
-    told = hashlib.sha256(f"{night.number} {what} {repeat}{where}".encode()).digest()
-    return int.from_bytes(told[:8]) / 2**64
+    branch_suffix = "" if night.branch == "main" else f" {night.branch}"
+    digest = hashlib.sha256(f"{night.number} {label} {repeat}{branch_suffix}".encode()).digest()
+    return int.from_bytes(digest[:8]) / 2**64

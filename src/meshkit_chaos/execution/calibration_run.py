@@ -10,8 +10,8 @@ from meshkit_chaos.calibration.results import CalibrationResult
 from meshkit_chaos.calibration.runner import Calibration, calibrate
 from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.errors import UsageError
-from meshkit_chaos.execution.invocation import NO_TIME, TargetOptions, fresh_folder, lease_for
-from meshkit_chaos.execution.persistent_run_target import StandingPlace
+from meshkit_chaos.execution.invocation import ZERO_DURATION, TargetOptions, choose_results_directory, hold_environment_lease
+from meshkit_chaos.execution.persistent_run_target import PersistentRunTarget
 from meshkit_chaos.execution.progress import live_progress
 from meshkit_chaos.execution.run_targets import RunTarget
 from meshkit_chaos.exit_status import note_results_directory
@@ -25,32 +25,36 @@ def run_calibration(
 ) -> tuple[CalibrationResult, Path]:
     """Cause each kind of outage, or ``only`` one kind, and return which indicators detected it and the runs' directory."""
     with live_progress() as progress:
-        place, scenarios = target.open(progress.talk())
-        with closing(place):
-            _require_consent(place, allow_outage=allow_outage)
+        run_target, scenarios = target.open(progress.build_observers())
+        with closing(run_target):
+            _require_outage_consent(run_target, allow_outage=allow_outage)
             calibration = Calibration(
                 file=scenarios,
-                environment=place.description,
-                capabilities=place.capabilities,
+                environment=run_target.description,
+                capabilities=run_target.capabilities,
                 outages=(only,) if only else OUTAGES,
                 hold=hold,
             )
-            place.permit(tuple(calibration.scenarios.values()), allow=target.allow_commands)
-            add_redactor(place.redactor.text)
-            with lease_for(place, target.history, None, wait=NO_TIME) as lease, latch_signals() as signals:
-                folder = fresh_folder(out, parent=Path("chaos-calibration"))
+            run_target.authorize_commands(tuple(calibration.scenarios.values()), allow=target.allow_commands)
+            add_redactor(run_target.redactor.text)
+            with (
+                hold_environment_lease(run_target, target.history, None, wait=ZERO_DURATION) as lease,
+                latch_signals() as signals,
+            ):
+                folder = choose_results_directory(out, parent=Path("chaos-calibration"))
                 note_results_directory(folder)
-                execute = lease.guarded(place.execute) if lease else place.execute
+                execute = lease.guard(run_target.execute) if lease else run_target.execute
                 return calibrate(
                     calibration, out=folder, execute=execute, clock=SystemClock(), stopped=signals.stop_reason
                 ), folder
 
 
-def _require_consent(place: RunTarget, *, allow_outage: bool) -> None:
+def _require_outage_consent(run_target: RunTarget, *, allow_outage: bool) -> None:
     """Raise UsageError if calibration would take down an already running environment without ``--allow-outage``."""
-    if isinstance(place, StandingPlace) and not allow_outage:
+    if isinstance(run_target, PersistentRunTarget) and not allow_outage:
         raise UsageError(
-            f"calibrate would take down all {len(place.capabilities.members)} members of {place.description.name} at the same "
+            f"calibrate would take down all {len(run_target.capabilities.members)} members of {run_target.description.name} "
+            "at the same "
             "time, and that environment was not deployed by this command",
             hint="add --allow-outage if an outage there is acceptable, or choose a disposable environment with --env FILE",
         )

@@ -17,7 +17,7 @@ from meshkit_chaos.faults import MemberState
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Status:
+class EnvironmentStatus:
     """The status of a persistent environment, as ``env status`` shows it.
 
     ``members`` describes the state of each member, and ``unobserved`` names the members whose state is unknown. ``addresses``
@@ -52,40 +52,40 @@ class Status:
             "needs_recover": self.needs_recover,
         }
 
-    def lines(self) -> list[str]:
+    def format_lines(self) -> list[str]:
         """Format the status as text: a summary line, followed by unobserved members and addresses."""
-        said = ", ".join(f"{name} {'unseen' if name in self.unseen else state}" for name, state in self.members.items())
+        states = ", ".join(f"{name} {'unseen' if name in self.unseen else state}" for name, state in self.members.items())
         since = f" until you run `meshkit-chaos recover {self.id}`; this was found after a run" if self.found_by_run else ""
-        more = f"; DIRTY{since}: {'; '.join(self.dirty)}" if self.dirty else ""
+        dirty_note = f"; DIRTY{since}: {'; '.join(self.dirty)}" if self.dirty else ""
         run = f"; a run is using it: {self.open_run}" if self.open_run else ""
         if self.needs_recover:
             run = f"; a run on it crashed: meshkit-chaos recover {self.id}"
-        unseen = [f"  {name} is {self.members[name]}" for name in self.unseen]
-        return [f"{self.id}: {said or 'not deployed'}{more}{run}", *unseen, *address_lines(self.addresses)]
+        unknown_lines = [f"  {name} is {self.members[name]}" for name in self.unseen]
+        return [f"{self.id}: {states or 'not deployed'}{dirty_note}{run}", *unknown_lines, *format_addresses(self.addresses)]
 
 
-def status_of(environment_id: str) -> Status:
+def check_environment_status(environment_id: str) -> EnvironmentStatus:
     """Observe every member of a persistent environment and return its status. An unregistered one has no members."""
     folder = environment_folder(environment_id)
     try:
-        loaded = open_environment(folder)
+        environment = open_environment(folder)
     except EnvironmentProblem as error:
-        return Status(id=environment_id, dirty=(error.message,))
-    seen = asyncio.run(_look(loaded)) if loaded is not None else {}
-    why, left = load_quarantine(folder), load_open_run(folder)
-    return Status(
+        return EnvironmentStatus(id=environment_id, dirty=(error.message,))
+    states = asyncio.run(_observe_members(environment)) if environment is not None else {}
+    quarantine, unfinished = load_quarantine(folder), load_open_run(folder)
+    return EnvironmentStatus(
         id=environment_id,
-        members={name: _words(state) for name, state in seen.items()},
-        unseen=tuple(name for name, state in seen.items() if isinstance(state, EnvironmentProblem)),
-        addresses=addresses_of(loaded.state) if loaded is not None else {},
-        dirty=why.differences if why else (),
-        found_by_run=why is not None,
-        open_run=left.run if left is not None else "",
-        needs_recover=left is not None and not is_held(folder, by="`env status`"),
+        members={name: _describe_member_state(state) for name, state in states.items()},
+        unseen=tuple(name for name, state in states.items() if isinstance(state, EnvironmentProblem)),
+        addresses=collect_addresses(environment.state) if environment is not None else {},
+        dirty=quarantine.differences if quarantine else (),
+        found_by_run=quarantine is not None,
+        open_run=unfinished.run if unfinished is not None else "",
+        needs_recover=unfinished is not None and not is_held(folder, by="`env status`"),
     )
 
 
-async def _look(environment: StandingEnvironment) -> dict[str, MemberState | EnvironmentProblem]:
+async def _observe_members(environment: StandingEnvironment) -> dict[str, MemberState | EnvironmentProblem]:
     """Return each member's state, or the error that prevented observing it, and close the environment."""
     try:
         return await environment.observe_each()
@@ -93,31 +93,31 @@ async def _look(environment: StandingEnvironment) -> dict[str, MemberState | Env
         await environment.close()
 
 
-def _words(state: MemberState | EnvironmentProblem) -> str:
+def _describe_member_state(state: MemberState | EnvironmentProblem) -> str:
     """Describe a member as "up", "down", "paused", or "unknown" with the reason."""
     if isinstance(state, EnvironmentProblem):
         return f"unknown ({state.message})"
     return "paused" if state.paused else "up" if state.up else "down"
 
 
-def addresses_of(state: EnvironmentState) -> dict[str, dict[str, str]]:
+def collect_addresses(state: EnvironmentState) -> dict[str, dict[str, str]]:
     """Return the ``host:port`` addresses of each member and client, by port name. Members without ports are omitted."""
-    ports = "member.port."
+    prefix = "member.port."
     found = {
         spec.name: {
-            name.removeprefix(ports): f"{spec.values.get('member.host', '')}:{number}"
+            name.removeprefix(prefix): f"{spec.values.get('member.host', '')}:{number}"
             for name, number in spec.values.items()
-            if name.startswith(ports)
+            if name.startswith(prefix)
         }
         for spec in state.members
     }
     return {member: addresses for member, addresses in found.items() if addresses}
 
 
-def address_lines(addresses: dict[str, dict[str, str]]) -> list[str]:
+def format_addresses(addresses: dict[str, dict[str, str]]) -> list[str]:
     """Return one line for each member, such as ``etcd-1  client 127.0.0.1:23790  peer 127.0.0.1:23800``."""
     width = max(map(len, addresses), default=0)
     return [
-        f"  {member:<{width}}  {'  '.join(f'{name} {place}' for name, place in places.items())}"
-        for member, places in addresses.items()
+        f"  {member:<{width}}  {'  '.join(f'{name} {address}' for name, address in by_port.items())}"
+        for member, by_port in addresses.items()
     ]

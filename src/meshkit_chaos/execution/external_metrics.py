@@ -30,7 +30,9 @@ class HostsMetricServer(Protocol):
         ...
 
 
-def connection_for(description: EnvironmentDescription, environment: Environment, clock: Clock) -> ServerConnection | None:
+def build_metrics_connection(
+    description: EnvironmentDescription, environment: Environment, clock: Clock
+) -> ServerConnection | None:
     """Return the connection to the external server that scrapes the members, or None if this tool scrapes them itself.
 
     Raises CannotRun if a simulated environment is configured with an external server.
@@ -59,7 +61,7 @@ def connection_for(description: EnvironmentDescription, environment: Environment
     )
 
 
-def annotator_for(description: EnvironmentDescription, environment: Environment, clock: Clock) -> Annotator | None:
+def build_grafana_annotator(description: EnvironmentDescription, environment: Environment, clock: Clock) -> Annotator | None:
     """Return the annotator that marks fault windows in Grafana, or None if annotations are not enabled."""
     external = description.metrics.external if description.metrics is not None else None
     if external is None or external.grafana is None or not external.grafana.annotations:
@@ -67,7 +69,9 @@ def annotator_for(description: EnvironmentDescription, environment: Environment,
 
     def connect() -> AbstractAsyncContextManager[ServerSession]:
         """Open an HTTP session with the environment's Grafana server."""
-        connection = connection_for(description, environment, clock)  # its variables are only known once members exist
+        connection = build_metrics_connection(
+            description, environment, clock
+        )  # its variables are only known once members exist
         assert connection is not None
         return connection.open_session()
 

@@ -9,11 +9,18 @@ from pathlib import Path
 
 from msgspec import structs
 
-from meshkit_chaos.campaign.scenario_selection import select
-from meshkit_chaos.campaign.worst_offset_search import Search
+from meshkit_chaos.campaign.scenario_selection import select_scenarios
+from meshkit_chaos.campaign.worst_offset_search import WorstOffsetSearch
 from meshkit_chaos.errors import UsageError
-from meshkit_chaos.execution.invocation import NO_TIME, TargetOptions, carry_out, fresh_folder, lease_for, new_campaign
-from meshkit_chaos.execution.persistent_run_target import StandingPlace
+from meshkit_chaos.execution.invocation import (
+    ZERO_DURATION,
+    TargetOptions,
+    choose_results_directory,
+    execute_campaign,
+    hold_environment_lease,
+    new_campaign,
+)
+from meshkit_chaos.execution.persistent_run_target import PersistentRunTarget
 from meshkit_chaos.execution.progress import live_progress
 from meshkit_chaos.execution.reports import ReportedResults, report_results
 from meshkit_chaos.execution.run_targets import RunTarget
@@ -26,7 +33,7 @@ from meshkit_chaos.slo import Duration
 
 @contextmanager
 def search_worst_offset(
-    target: TargetOptions, name: str, search: Search, *, spread: Duration, out: Path | None
+    target: TargetOptions, name: str, search: WorstOffsetSearch, *, spread: Duration, out: Path | None
 ) -> Iterator[ReportedResults]:
     """Search for the worst injection offset of the scenario ``name``, write the reports, and yield the results.
 
@@ -34,34 +41,36 @@ def search_worst_offset(
     """
     with ExitStack() as until_reported:
         with live_progress() as progress:
-            place, scenarios = target.open(progress.talk())
-            with closing(place), lease_for(place, target.history, None, wait=NO_TIME) as lease:
-                scenario = _sought(scenarios.scenarios, name, spread, search.runs)
-                place.permit([scenario], allow=target.allow_commands)
-                add_redactor(place.redactor.text)
-                _warn_of_own_cycles(place)
+            run_target, scenarios = target.open(progress.build_observers())
+            with closing(run_target), hold_environment_lease(run_target, target.history, None, wait=ZERO_DURATION) as lease:
+                scenario = _prepare_scenario(scenarios.scenarios, name, spread, search.runs)
+                run_target.authorize_commands([scenario], allow=target.allow_commands)
+                add_redactor(run_target.redactor.text)
+                _warn_if_already_running(run_target)
                 campaign = replace(
-                    new_campaign(place, lease, scenarios, out=fresh_folder(out), seed=search.seed, listener=progress),
+                    new_campaign(
+                        run_target, lease, scenarios, out=choose_results_directory(out), seed=search.seed, listener=progress
+                    ),
                     scenarios=(scenario,),
                     selection=(scenario.id,),
                     search=search,
-                    stopped=until_reported.enter_context(latch_signals()).stop_reason,
+                    stop_reason=until_reported.enter_context(latch_signals()).stop_reason,
                 )
-                carry_out(campaign)
-        yield report_results(campaign.out, redactor=place.redactor)
+                execute_campaign(campaign)
+        yield report_results(campaign.out, redactor=run_target.redactor)
 
 
-def _sought(scenarios: Sequence[Scenario], name: str, spread: Duration, most: int) -> Scenario:
+def _prepare_scenario(scenarios: Sequence[Scenario], name: str, spread: Duration, max_runs: int) -> Scenario:
     """Select the scenario to search, and set its injection window and its maximum number of runs.
 
     Raises UsageError unless ``name`` selects exactly one scenario, which has a fault and an injection window.
     """
-    chosen = select(tuple(scenarios), patterns=[name], tags=[])
+    chosen = select_scenarios(tuple(scenarios), patterns=[name], tags=[])
     if len(chosen) != 1:
         raise UsageError(
             f"{name} selects {len(chosen)} scenarios, but the search needs exactly one", hint="pass the id of one scenario"
         )
-    scenario = structs.replace(chosen[0], spread=spread if spread.ns else chosen[0].spread, repeats=Repeats(up_to=most))
+    scenario = structs.replace(chosen[0], spread=spread if spread.ns else chosen[0].spread, repeats=Repeats(up_to=max_runs))
     if not any(fault_steps(scenario.steps)):
         raise UsageError(f"{scenario.id} has no fault, so it has no injection offset to search for")
     if not scenario.spread.ns:
@@ -72,9 +81,9 @@ def _sought(scenarios: Sequence[Scenario], name: str, spread: Duration, most: in
     return scenario
 
 
-def _warn_of_own_cycles(place: RunTarget) -> None:
+def _warn_if_already_running(run_target: RunTarget) -> None:
     """Warn that injection offsets may not be reproducible if the environment was already running."""
-    if isinstance(place, StandingPlace):
+    if isinstance(run_target, PersistentRunTarget):
         logger.warning(
             "this environment was already running, so its periodic cycles are not aligned with the runs, and an offset may "
             "not be reproducible"

@@ -12,23 +12,29 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Final
 
-from meshkit_chaos.campaign.campaign import Campaign, Listener, run_campaign
+from meshkit_chaos.campaign.campaign import Campaign, CampaignListener, run_campaign
 from meshkit_chaos.campaign.ci_run import ci_run_url
 from meshkit_chaos.campaign.invocation_log import LOG
-from meshkit_chaos.campaign.scenario_selection import select
+from meshkit_chaos.campaign.scenario_selection import select_scenarios
 from meshkit_chaos.campaign.shards import Shard
 from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.environments.registry import environment_folder, list_environment_ids
 from meshkit_chaos.errors import CannotRun, DocumentError, EnvironmentDirty, JournalUnwritable, UsageError
 from meshkit_chaos.execution.leases import HeldLease
-from meshkit_chaos.execution.native_builds import as_built, refuse_undeployed
-from meshkit_chaos.execution.persistent_run_target import StandingPlace, attach
+from meshkit_chaos.execution.native_builds import pin_built_binaries, validate_built_option
+from meshkit_chaos.execution.persistent_run_target import PersistentRunTarget, attach_environment
 from meshkit_chaos.execution.progress import live_progress
 from meshkit_chaos.execution.reports import ReportedResults, report_results
-from meshkit_chaos.execution.run_targets import DeployedPlace, RunTarget, SimulatedPlace, Talk, environment_class
+from meshkit_chaos.execution.run_targets import (
+    DeployedRunTarget,
+    RunObservers,
+    RunTarget,
+    SimulatedRunTarget,
+    compute_environment_class,
+)
 from meshkit_chaos.exit_status import note_results_directory
-from meshkit_chaos.history.project_history import HISTORY_VARIABLE, PLACE
-from meshkit_chaos.input_files import load_both, load_scenarios_for
+from meshkit_chaos.history.project_history import DEFAULT_HISTORY, HISTORY_VARIABLE
+from meshkit_chaos.input_files import load_scenarios_and_environment, load_scenarios_for
 from meshkit_chaos.judge.verdict import InvocationVerdict
 from meshkit_chaos.logs import add_redactor, logger
 from meshkit_chaos.plan import fault_steps, seed_of_night
@@ -39,7 +45,7 @@ from meshkit_chaos.scenario.model import Repeats, Scenario, ScenarioFile
 from meshkit_chaos.slo import Duration
 from meshkit_chaos.text_formatting import format_list
 
-NO_TIME: Final = Duration(0)
+ZERO_DURATION: Final = Duration(0)
 MAX_SEED: Final = 2**63 - 1
 MAX_REPEAT: Final = 100
 
@@ -53,17 +59,23 @@ class TargetOptions:
     variables: dict[str, str] = field(default_factory=dict)
     allow_commands: bool = False
     built: Path | None = None
-    wait: Duration = NO_TIME
-    history: str = PLACE
+    wait: Duration = ZERO_DURATION
+    history: str = DEFAULT_HISTORY
     lease: str | None = None
 
-    def open(self, talk: Talk) -> tuple[RunTarget, ScenarioFile]:
+    def open(self, observers: RunObservers) -> tuple[RunTarget, ScenarioFile]:
         """Load the scenario file and open its environment as a run target. The caller must close the target."""
-        return open_place(
-            self.file, self.environment, self.variables, talk, wait=self.wait, allow=self.allow_commands, built=self.built
+        return open_run_target(
+            self.file,
+            self.environment,
+            self.variables,
+            observers,
+            wait=self.wait,
+            allow_commands=self.allow_commands,
+            built=self.built,
         )
 
-    def arguments(self) -> Iterator[str]:
+    def to_arguments(self) -> Iterator[str]:
         """Yield the command-line arguments that select the same environment again."""
         variables = [f"{name}={value}" for name, value in self.variables.items()]
         for option, values in (("--env", [self.environment]), ("--var", variables), ("--lease", [self.lease])):
@@ -81,7 +93,7 @@ class RunOptions:
     tags: tuple[str, ...] = ()
     shard: Shard | None = None
     repeat: int | None = None
-    spread: Duration = NO_TIME
+    spread: Duration = ZERO_DURATION
     moment: Duration | None = None
     control: bool = False
     subject: dict[str, str] = field(default_factory=dict)
@@ -97,39 +109,49 @@ def run_scenarios(target: TargetOptions, options: RunOptions) -> Iterator[Report
     """
     with ExitStack() as until_reported:
         with live_progress() as progress:
-            place, scenarios = target.open(progress.talk())
-            with closing(place), lease_for(place, target.history, target.lease, wait=target.wait) as lease:
-                chosen = select(scenarios.scenarios, patterns=options.selection, tags=options.tags)
+            run_target, scenarios = target.open(progress.build_observers())
+            with (
+                closing(run_target),
+                hold_environment_lease(run_target, target.history, target.lease, wait=target.wait) as lease,
+            ):
+                chosen = select_scenarios(scenarios.scenarios, patterns=options.selection, tags=options.tags)
                 if not chosen:
                     known = ", ".join(scenario.id for scenario in scenarios.scenarios)
                     raise CannotRun(f"nothing was run: the selection matches none of {known}")
                 chosen = options.shard.part(chosen) if options.shard else chosen
-                place.permit(chosen, allow=target.allow_commands)
-                hide = place.redactor.text
-                add_redactor(hide)
+                run_target.authorize_commands(chosen, allow=target.allow_commands)
+                redact_text = run_target.redactor.text
+                add_redactor(redact_text)
                 signals = until_reported.enter_context(latch_signals())
                 shard = (f"shard:{options.shard}",) if options.shard else ()
                 campaign = replace(
-                    new_campaign(place, lease, scenarios, out=fresh_folder(options.out), seed=options.seed, listener=progress),
-                    scenarios=as_asked(chosen, repeat=options.repeat, spread=options.spread, moment=options.moment),
-                    subject={key: hide(value) for key, value in options.subject.items()},
+                    new_campaign(
+                        run_target,
+                        lease,
+                        scenarios,
+                        out=choose_results_directory(options.out),
+                        seed=options.seed,
+                        listener=progress,
+                    ),
+                    scenarios=apply_run_options(chosen, repeat=options.repeat, spread=options.spread, moment=options.moment),
+                    subject={key: redact_text(value) for key, value in options.subject.items()},
                     selection=(*options.selection, *(f"tag:{tag}" for tag in options.tags), *shard),
-                    options=tuple(map(hide, target.arguments())),
-                    built_from=place.description.path if target.built else "",
+                    options=tuple(map(redact_text, target.to_arguments())),
+                    built_from=run_target.description.path if target.built else "",
                     ci_run=ci_run_url(os.environ),
                     control=options.control,
                     moment=options.moment,
-                    stopped=signals.stop_reason,
+                    stop_reason=signals.stop_reason,
                 )
-                carry_out(campaign)
-        yield report_results(campaign.out, redactor=place.redactor)
+                execute_campaign(campaign)
+        yield report_results(campaign.out, redactor=run_target.redactor)
 
 
 def new_campaign(
-    place: RunTarget, lease: HeldLease | None, file: ScenarioFile, *, out: Path, seed: int, listener: Listener
+    run_target: RunTarget, lease: HeldLease | None, file: ScenarioFile, *, out: Path, seed: int, listener: CampaignListener
 ) -> Campaign:
     """Return a campaign that runs every scenario of the file on the target, under the lease if there is one."""
-    description = place.description
+    description = run_target.description
     logger.debug(
         f"scenario file {file.path}, environment {description.path} ({description.kind}), seed {seed}, results in {out}"
     )
@@ -137,15 +159,15 @@ def new_campaign(
         out=out,
         scenarios=file.scenarios,
         environment=description,
-        environment_class=environment_class(description),
-        capabilities=place.capabilities,
+        environment_class=compute_environment_class(description),
+        capabilities=run_target.capabilities,
         seed=seed,
         subject={},
         selection=(),
         file=file.path,
         file_digest=file.digest,
-        was=file.was,
-        execute=lease.guarded(place.execute) if lease else place.execute,
+        previous_ids=file.was,
+        execute=lease.guard(run_target.execute) if lease else run_target.execute,
         lease=lease.lease.name if lease else "",
         fencing=lease.lease.token if lease else 0,
         listener=listener,
@@ -153,36 +175,41 @@ def new_campaign(
 
 
 @contextmanager
-def lease_for(place: RunTarget, history: str, name: str | None, *, wait: Duration) -> Iterator[HeldLease | None]:
+def hold_environment_lease(
+    run_target: RunTarget, history: str, name: str | None, *, wait: Duration
+) -> Iterator[HeldLease | None]:
     """Hold the lease ``name``, or the lease that the environment requires, inside the block. Yield None without one.
 
     On exit, the lease records whether the environment is dirty. Raises EnvironmentBusy or EnvironmentDirty if the lease is
     unavailable, and UsageError if ``name`` differs from the required lease.
     """
-    demanded = place.description.lease
-    if name is not None and demanded and name != demanded:
+    required = run_target.description.lease
+    if name is not None and required and name != required:
         raise UsageError(
-            f"environment {place.description.name} requires the lease {demanded}, but --lease is {name}", hint="remove --lease"
+            f"environment {run_target.description.name} requires the lease {required}, but --lease is {name}",
+            hint="remove --lease",
         )
-    if not (name or demanded):
+    if not (name or required):
         yield None
         return
-    from meshkit_chaos.execution.leases import holding  # noqa: PLC0415  # the database is slow to import
+    from meshkit_chaos.execution.leases import hold_lease  # noqa: PLC0415  # the database is slow to import
 
     if not history.startswith("postgresql"):
         logger.warning(
-            f"the lease {name or demanded} is stored in {history}; only jobs that use the same history will wait for this run"
+            f"the lease {name or required} is stored in {history}; only jobs that use the same history will wait for this run"
         )
-    with holding(history, name or demanded, wait=wait) as lease:
-        if isinstance(place, StandingPlace):
-            place.held_under(FollowUpCommand(words=lease.given_back_by(), env={HISTORY_VARIABLE: history}))
+    with hold_lease(history, name or required, wait=wait) as lease:
+        if isinstance(run_target, PersistentRunTarget):
+            run_target.set_lease_release_command(
+                FollowUpCommand(words=lease.build_release_command(), env={HISTORY_VARIABLE: history})
+            )
         try:
             yield lease
         finally:
-            lease.dirty = place.left() if isinstance(place, StandingPlace) else ""
+            lease.dirty = run_target.left() if isinstance(run_target, PersistentRunTarget) else ""
 
 
-def carry_out(campaign: Campaign) -> InvocationVerdict | None:
+def execute_campaign(campaign: Campaign) -> InvocationVerdict | None:
     """Run a campaign and return its verdict, or None if it ended early because its log became unwritable.
 
     In that case, the runs that are already on disk can still be evaluated.
@@ -197,14 +224,14 @@ def carry_out(campaign: Campaign) -> InvocationVerdict | None:
         return None
 
 
-def open_place(
+def open_run_target(
     file: Path,
     environment: str | None,
-    given: dict[str, str],
-    talk: Talk,
+    variables: dict[str, str],
+    observers: RunObservers,
     *,
     wait: Duration,
-    allow: bool = False,
+    allow_commands: bool = False,
     built: Path | None = None,
 ) -> tuple[RunTarget, ScenarioFile]:
     """Load the scenario file, and open the environment that its scenarios run in.
@@ -222,68 +249,73 @@ def open_place(
         if built is not None:
             hint = f"pass --built to the `env up` command that starts {environment}"
             raise UsageError("--built cannot change the binaries of an environment that is already running", hint=hint)
-        place = StandingPlace(environment, talk, wait=wait)
+        run_target = PersistentRunTarget(environment, observers, wait=wait)
         try:
-            return place, load_scenarios_for(file, place.description)
+            return run_target, load_scenarios_for(file, run_target.description)
         except DocumentError:
-            place.close()
+            run_target.close()
             raise
-    scenarios, described, _ = load_both(file, Path(environment) if environment else None)
-    refuse_undeployed(described, built)
-    if is_virtual(described):
-        return SimulatedPlace(described, given, talk), scenarios
-    if not is_deployed(described):
-        state = attach(described, given, environment_id=described.name, allow=allow, wait=wait)
-        return StandingPlace(state.id, talk, wait=wait), scenarios
-    refusal = None
+    scenarios, description, _ = load_scenarios_and_environment(file, Path(environment) if environment else None)
+    validate_built_option(description, built)
+    if is_virtual(description):
+        return SimulatedRunTarget(description, variables, observers), scenarios
+    if not is_deployed(description):
+        state = attach_environment(
+            description, variables, environment_id=description.name, allow_commands=allow_commands, wait=wait
+        )
+        return PersistentRunTarget(state.id, observers, wait=wait), scenarios
+    build_error = None
     try:
-        described = as_built(described, built)
+        description = pin_built_binaries(description, built)
     except CannotRun as error:  # recorded as the result of every scenario, so that the reports show it
-        refusal = error
-    return DeployedPlace(described, given, talk, refusal=refusal), scenarios
+        build_error = error
+    return DeployedRunTarget(description, variables, observers, deploy_error=build_error), scenarios
 
 
-def as_asked(
-    chosen: Sequence[Scenario], *, repeat: int | None, spread: Duration, moment: Duration | None
+def apply_run_options(
+    scenarios: Sequence[Scenario], *, repeat: int | None, spread: Duration, moment: Duration | None
 ) -> tuple[Scenario, ...]:
     """Return the scenarios with the ``--repeat`` and ``--spread`` options applied, and validate ``--moment``.
 
     Log a warning if all repeats of a scenario would unintentionally inject at the same offset.
     """
-    asked = tuple(spread_over(repeated(scenario, repeat), spread) for scenario in chosen)
-    _refuse_outside(asked, moment)
-    same = [one.id for one in asked if not one.spread.ns and any(fault_steps(one.steps))]
-    if (repeat or 1) > 1 and moment is None and same:
+    adjusted = tuple(with_default_spread(with_repeats(scenario, repeat), spread) for scenario in scenarios)
+    _validate_offset(adjusted, moment)
+    fixed_offset = [one.id for one in adjusted if not one.spread.ns and any(fault_steps(one.steps))]
+    if (repeat or 1) > 1 and moment is None and fixed_offset:
         logger.warning(
-            f"{format_list(same)}: all {repeat} runs inject at the same point in your system's periodic cycles; add "
+            f"{format_list(fixed_offset)}: all {repeat} runs inject at the same point in your system's periodic cycles; add "
             "--spread 10s "
             "to vary the offset"
         )
-    return asked
+    return adjusted
 
 
-def _refuse_outside(scenarios: Sequence[Scenario], moment: Duration | None) -> None:
+def _validate_offset(scenarios: Sequence[Scenario], moment: Duration | None) -> None:
     """Raise UsageError if an injection offset is given for a scenario that has no fault or a shorter injection window."""
     if moment is None:
         return
-    for one in scenarios:
-        if not any(fault_steps(one.steps)):
-            raise UsageError(f"--moment delays the first fault, but the scenario {one.id} has no fault", hint="remove --moment")
-        if one.spread.ns and moment > one.spread:
+    for scenario in scenarios:
+        if not any(fault_steps(scenario.steps)):
+            raise UsageError(
+                f"--moment delays the first fault, but the scenario {scenario.id} has no fault", hint="remove --moment"
+            )
+        if scenario.spread.ns and moment > scenario.spread:
             hint = f"choose an earlier offset, or widen the window with --spread {moment}"
             raise UsageError(
-                f"{one.id} injects within {one.spread} after the baseline, and {moment} is outside that window", hint=hint
+                f"{scenario.id} injects within {scenario.spread} after the baseline, and {moment} is outside that window",
+                hint=hint,
             )
 
 
-def repeated(scenario: Scenario, times: int | None) -> Scenario:
+def with_repeats(scenario: Scenario, times: int | None) -> Scenario:
     """Return the scenario set to run up to ``times`` times and fail at the first failure, or unchanged for None."""
     import msgspec  # noqa: PLC0415  # start-up time
 
     return scenario if times is None else msgspec.structs.replace(scenario, repeats=Repeats(up_to=times, fail_at=1))
 
 
-def chosen_seed(seed: int | None, night: int | None) -> int:
+def choose_seed(seed: int | None, night: int | None) -> int:
     """Return the given seed, the seed derived from the nightly run's number, or a random seed.
 
     Raises UsageError if both ``seed`` and ``night`` are given.
@@ -295,35 +327,35 @@ def chosen_seed(seed: int | None, night: int | None) -> int:
     return seed_of_night(night)
 
 
-def spread_over(scenario: Scenario, spread: Duration) -> Scenario:
+def with_default_spread(scenario: Scenario, spread: Duration) -> Scenario:
     """Return the scenario with ``spread`` as its injection window, unless it defines a window of its own."""
     import msgspec  # noqa: PLC0415  # start-up time
 
-    return scenario if scenario.spread > NO_TIME else msgspec.structs.replace(scenario, spread=spread)
+    return scenario if scenario.spread > ZERO_DURATION else msgspec.structs.replace(scenario, spread=spread)
 
 
-def fresh_folder(out: Path | None, *, parent: Path = Path("chaos-results")) -> Path:
+def choose_results_directory(out: Path | None, *, parent: Path = Path("chaos-results")) -> Path:
     """Return the directory for results: ``out``, or by default a new timestamped directory in ``parent``.
 
     Raises UsageError if ``out`` is not empty, and EnvironmentDirty if a run in it has not been rolled back.
     """
     if out is None:
-        return _folder_of_its_own(parent / time.strftime("%Y%m%d-%H%M%S"))
+        return _create_unique_directory(parent / time.strftime("%Y%m%d-%H%M%S"))
     folder = out
     if folder.exists() and not folder.is_dir():
         raise UsageError(f"{folder} is not a directory", hint="choose a new or empty directory with --out")
     if not folder.exists() or not any(folder.iterdir()):
         return folder
-    from meshkit_chaos.execution.recovery import runs_to_recover  # noqa: PLC0415  # only needed for a non-empty directory
+    from meshkit_chaos.execution.recovery import find_runs_to_recover  # noqa: PLC0415  # only needed for a non-empty directory
 
-    if runs_to_recover(folder):
+    if find_runs_to_recover(folder):
         raise EnvironmentDirty(f"a run in {folder} crashed and was never rolled back", hint=f"meshkit-chaos recover {folder}")
     raise UsageError(
         f"{folder} is not empty", hint="choose another directory with --out; existing results are never overwritten"
     )
 
 
-def _folder_of_its_own(folder: Path) -> Path:
+def _create_unique_directory(folder: Path) -> Path:
     """Create the directory and return its path, adding a numeric suffix if the name is taken.
 
     Creating it immediately gives two runs that start in the same second a directory each.

@@ -23,27 +23,37 @@ from meshkit_chaos.measure.machine_capacity import detect_capacity
 from meshkit_chaos.scenario.environment import NetworkSettings
 from meshkit_chaos.scenario.kinds.registry import is_deployed
 
-Finding = tuple[str, bool, str]
-NOT_HERE: Final = "not possible here"
+CheckResult = tuple[str, bool, str]
+UNSUPPORTED: Final = "not possible here"
 """The prefix for an unsupported optional feature. Only some scenarios need it, so the check does not fail."""
 
 
-def check_machine() -> list[Finding]:
+def check_machine() -> list[CheckResult]:
     """Run every check. Each result is the check's name, whether it passed, and a detail or a hint."""
-    checks = (_python, _processes, _folders, _lab, _network, _users, _conditions, _members, _environments)
+    checks = (
+        _check_python_version,
+        _check_process_control,
+        _check_directories,
+        _check_etcd_lab,
+        _check_network_faults,
+        _check_user_switching,
+        _check_fault_support,
+        _check_member_capacity,
+        _check_environments,
+    )
     return [finding for check in checks for finding in check()]
 
 
-def _python() -> Iterator[Finding]:
+def _check_python_version() -> Iterator[CheckResult]:
     """Check that Python is version 3.11 or later."""
     yield "Python", sys.version_info >= (3, 11), f"{platform.python_version()} ({sys.platform}, {platform.machine()})"
 
 
-def _processes() -> Iterator[Finding]:
+def _check_process_control() -> Iterator[CheckResult]:
     """Check for pidfd support and a readable ``/proc/*/environ``, which actions on local processes need."""
-    has_pidfd = _works(lambda: os.close(pidfd_open(os.getpid())))
+    has_pidfd = _succeeds(lambda: os.close(pidfd_open(os.getpid())))
     yield "pidfd", has_pidfd, "signals cannot reach the wrong process" if has_pidfd else "needs Linux 5.3 or later"
-    has_proc = _works(lambda: Path("/proc/self/environ").read_bytes())
+    has_proc = _succeeds(lambda: Path("/proc/self/environ").read_bytes())
     yield (
         "/proc",
         has_proc,
@@ -51,16 +61,16 @@ def _processes() -> Iterator[Finding]:
     )
 
 
-def _works(what: Callable[[], object]) -> bool:
+def _succeeds(operation: Callable[[], object]) -> bool:
     """Return whether ``operation`` runs without raising OSError or AttributeError."""
     try:
-        what()
+        operation()
     except (OSError, AttributeError):
         return False
     return True
 
 
-def _folders() -> Iterator[Finding]:
+def _check_directories() -> Iterator[CheckResult]:
     """Check that the temporary directory and the state directory are writable."""
     # Keep these names stable: scripts find a check by its name in the JSON output.
     for name, folder in (("temporary folder", Path(tempfile.gettempdir())), ("state folder", state_root())):
@@ -69,7 +79,7 @@ def _folders() -> Iterator[Finding]:
         yield name, writable, str(folder) if writable else f"{existing} is not writable; set TMPDIR or MESHKIT_CHAOS_STATE"
 
 
-def _lab() -> Iterator[Finding]:
+def _check_etcd_lab() -> Iterator[CheckResult]:
     """Report whether the etcd binaries of the ``lab`` extra are installed. This check never fails."""
     folder = lab_folder()
     yield (
@@ -79,60 +89,60 @@ def _lab() -> Iterator[Finding]:
     )
 
 
-def _network() -> Iterator[Finding]:
+def _check_network_faults() -> Iterator[CheckResult]:
     """Report whether network faults are supported. This never fails: only environments with ``network:`` need them."""
     from meshkit_chaos.network.host_support import require_network_support  # noqa: PLC0415  # start-up time
 
     try:
         ready = require_network_support(NetworkSettings())
     except CannotRun as error:
-        yield "network of members", True, f"{NOT_HERE}: {error.message}"
+        yield "network of members", True, f"{UNSUPPORTED}: {error.message}"
         return
     where = "a separate user namespace" if ready.user else "namespaces created as root"
     yield "network of members", True, f"network faults are supported ({ready.backend}), in {where}"
 
 
-def _users() -> Iterator[Finding]:
+def _check_user_switching() -> Iterator[CheckResult]:
     """Report whether members can run as other users. This never fails: only environments with ``user:`` need it."""
     from meshkit_chaos.environments.kinds.process.users import user_switch_unavailable_reason  # noqa: PLC0415  # start-up time
 
-    lack = user_switch_unavailable_reason()
+    obstacle = user_switch_unavailable_reason()
     yield (
         "members as other users",
         True,
-        f"all members run as your user: {lack}" if lack else "supported, for example with `user: postgres`",
+        f"all members run as your user: {obstacle}" if obstacle else "supported, for example with `user: postgres`",
     )
 
 
-def _conditions() -> Iterator[Finding]:
+def _check_fault_support() -> Iterator[CheckResult]:
     """Report whether each fault that needs special host features is supported. This never fails: they are optional."""
     for kind, fault in CATALOGUE.items():
         for name in CONDITION_NAMES:
             if name in fault.pulls:
                 reason = condition_unavailable_reason(name)
-                yield f"fault {kind}", True, f"{NOT_HERE}: {reason}" if reason else "supported"
+                yield f"fault {kind}", True, f"{UNSUPPORTED}: {reason}" if reason else "supported"
 
 
-def _members() -> Iterator[Finding]:
+def _check_member_capacity() -> Iterator[CheckResult]:
     """Report how many members this machine can handle. This check never fails."""
     yield "members", True, f"this machine can handle {detect_capacity()}; with more, responses may be delayed"
 
 
-def _environments() -> Iterator[Finding]:
+def _check_environments() -> Iterator[CheckResult]:
     """Check whether each registered environment is in use, is dirty, or has a crashed run."""
     for name in list_environment_ids():
         folder = state_root() / name
-        why = load_quarantine(folder)
+        quarantine = load_quarantine(folder)
         is_open = load_open_run(folder) is not None
         if is_open and is_held(folder, by="`doctor`"):
             yield f"environment {name}", True, "a run is using it"
-        elif why is not None or is_open:
-            detail = "; ".join(why.differences) if why else "a run on it crashed"
+        elif quarantine is not None or is_open:
+            detail = "; ".join(quarantine.differences) if quarantine else "a run on it crashed"
             yield f"environment {name}", False, f"{detail}: meshkit-chaos recover {name}"
-        yield from _attached(name)
+        yield from _check_attached_environment(name)
 
 
-def _attached(name: str) -> Iterator[Finding]:
+def _check_attached_environment(name: str) -> Iterator[CheckResult]:
     """Check that the programs and secrets needed to control and roll back an attached environment are available."""
     try:
         state = load_owned_state(state_root() / name)
@@ -143,5 +153,5 @@ def _attached(name: str) -> Iterator[Finding]:
     except ChaosError as error:
         yield f"environment {name}", False, f"{error.message} ({error.hint})" if error.hint else error.message
         return
-    told = "; ".join(missing) or "attached; its commands and secrets are available"
-    yield f"environment {name}", not missing, told
+    detail = "; ".join(missing) or "attached; its commands and secrets are available"
+    yield f"environment {name}", not missing, detail

@@ -16,9 +16,9 @@ from meshkit_chaos.environments.registry import environment_folder, list_environ
 from meshkit_chaos.environments.secrets import Secrets
 from meshkit_chaos.environments.state import hold_lease, load_open_run, load_quarantine
 from meshkit_chaos.errors import CannotRun, ChaosError, EnvironmentDirty, UsageError
-from meshkit_chaos.execution.environment_status import addresses_of
-from meshkit_chaos.execution.native_builds import as_built
-from meshkit_chaos.execution.run_targets import permitted
+from meshkit_chaos.execution.environment_status import collect_addresses
+from meshkit_chaos.execution.native_builds import pin_built_binaries
+from meshkit_chaos.execution.run_targets import grant_commands
 from meshkit_chaos.run.recovery import mark_recovered
 from meshkit_chaos.scenario.environment import EnvironmentDescription
 from meshkit_chaos.scenario.kinds.registry import is_deployed, is_virtual
@@ -27,7 +27,7 @@ _INTERRUPTS: Final = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 
 
 def deploy_persistent(
-    described: EnvironmentDescription,
+    description: EnvironmentDescription,
     environment_id: str,
     *,
     variables: dict[str, str],
@@ -35,92 +35,92 @@ def deploy_persistent(
     allow_commands: bool,
 ) -> tuple[dict[str, int], dict[str, dict[str, str]]]:
     """Deploy an environment and leave it running. Return each member's pid (0 if it has none) and its addresses."""
-    if is_virtual(described):
+    if is_virtual(description):
         raise UsageError(
-            f"an environment of kind {described.kind} exists only during a run, so `env up` cannot start it",
+            f"an environment of kind {description.kind} exists only during a run, so `env up` cannot start it",
             hint="pass the file to `meshkit-chaos run --env`, or use an environment of another kind, such as `kind: process`",
         )
-    described = as_built(described, built)
+    description = pin_built_binaries(description, built)
     folder = environment_folder(environment_id)
     with hold_lease(folder, holder="`env up`"):
-        _refuse_running(folder, environment_id)
-        Secrets.from_description(described).require_all()
+        _require_not_running(folder, environment_id)
+        Secrets.from_description(description).require_all()
         request = EnvironmentRequest(
-            description=described,
+            description=description,
             folder=folder,
             id=environment_id,
             marker=ulid(SystemClock()),
             variables=variables,
-            may_run=permitted(environment_commands(described), allow=allow_commands),
+            may_run=grant_commands(environment_commands(description), allow=allow_commands),
         )
-        environment = load_driver(described).prepare_deployment(request)
+        environment = load_driver(description).prepare_deployment(request)
         try:
-            members = asyncio.run(_deploy(environment))
+            members = asyncio.run(_deploy_or_tear_down(environment))
         except (ChaosError, OSError):
-            if not asyncio.run(_something_up(folder)):
+            if not asyncio.run(_has_running_member(folder)):
                 shutil.rmtree(folder)  # the environment never came up
             raise
         mark_recovered(folder)  # discard the rollback state of an earlier environment with this id
-    return members, addresses_of(environment.state)
+    return members, collect_addresses(environment.state)
 
 
 def stop_persistent(environment_id: str) -> bool:
     """Tear down a deployed environment, or forget an attached one. Return whether it was attached."""
     folder = environment_folder(environment_id)
-    loaded = open_environment(folder)
-    if loaded is None:
+    environment = open_environment(folder)
+    if environment is None:
         raise UsageError(
             f"environment {environment_id!r} not found",
             hint=f"running environments: {', '.join(list_environment_ids()) or 'none'}. "
             "An `env up` that fails removes its environment.",
         )
     with hold_lease(folder, holder="`env down`"):
-        return _end(loaded, folder, environment_id)
+        return _remove_environment(environment, folder, environment_id)
 
 
-async def _something_up(folder: Path) -> bool:
+async def _has_running_member(folder: Path) -> bool:
     """Return whether any member of the environment with the state directory ``folder`` is up."""
-    loaded = open_environment(folder)
-    if loaded is None:
+    environment = open_environment(folder)
+    if environment is None:
         return False
     try:
-        return loaded.same_boot and any(state.up for state in (await loaded.observe()).values())
+        return environment.same_boot and any(state.up for state in (await environment.observe()).values())
     finally:
-        await loaded.close()
+        await environment.close()
 
 
-async def _deploy(environment: StandingEnvironment) -> dict[str, int]:
+async def _deploy_or_tear_down(environment: StandingEnvironment) -> dict[str, int]:
     """Deploy the environment and return each member's pid. On an error or a signal, stop everything that was started."""
-    loop, me = asyncio.get_running_loop(), asyncio.current_task()
-    assert me is not None
+    loop, task = asyncio.get_running_loop(), asyncio.current_task()
+    assert task is not None
     for number in _INTERRUPTS:
-        loop.add_signal_handler(number, me.cancel)
+        loop.add_signal_handler(number, task.cancel)
     try:
         return {member.name: member.pid for member in await environment.deploy()}
     except (ChaosError, OSError):
         await environment.teardown()
         raise
     except asyncio.CancelledError:
-        left = await environment.teardown()
-        raise CannotRun("interrupted; " + ("; ".join(left) or "everything that had been started was stopped")) from None
+        leftovers = await environment.teardown()
+        raise CannotRun("interrupted; " + ("; ".join(leftovers) or "everything that had been started was stopped")) from None
     finally:
         await environment.close()
 
 
-def _refuse_running(folder: Path, environment_id: str) -> None:
+def _require_not_running(folder: Path, environment_id: str) -> None:
     """Raise CannotRun if the environment is already up."""
-    if asyncio.run(_something_up(folder)):
+    if asyncio.run(_has_running_member(folder)):
         raise CannotRun(
             f"environment {environment_id} is already up", hint=f"stop it with `meshkit-chaos env down {environment_id}`"
         )
 
 
-def _end(loaded: StandingEnvironment, folder: Path, environment_id: str) -> bool:
+def _remove_environment(environment: StandingEnvironment, folder: Path, environment_id: str) -> bool:
     """Tear down an environment, delete its state directory, and return whether it was attached rather than deployed.
 
     Raises EnvironmentDirty if processes remain, or if an attached environment may still have an active fault.
     """
-    attached = not is_deployed(loaded.state.description)
+    attached = not is_deployed(environment.state.description)
     if attached and (load_quarantine(folder) is not None or load_open_run(folder) is not None):
         raise EnvironmentDirty(
             f"environment {environment_id} may still have an active fault, and `env down` would delete the data needed to "
@@ -129,16 +129,16 @@ def _end(loaded: StandingEnvironment, folder: Path, environment_id: str) -> bool
             f"{folder}",
         )
 
-    async def end() -> tuple[str, ...]:
+    async def tear_down() -> tuple[str, ...]:
         """Tear down the environment unless the machine has rebooted, and return what could not be removed."""
-        left = await loaded.teardown() if loaded.same_boot else ()
-        await loaded.close()
-        return left
+        remaining = await environment.teardown() if environment.same_boot else ()
+        await environment.close()
+        return remaining
 
-    left = asyncio.run(end())
-    if left:
+    leftovers = asyncio.run(tear_down())
+    if leftovers:
         raise EnvironmentDirty(
-            f"environment {environment_id}: {'; '.join(left)}", hint="stop the processes listed above, then try again"
+            f"environment {environment_id}: {'; '.join(leftovers)}", hint="stop the processes listed above, then try again"
         )
     shutil.rmtree(folder)
     return attached

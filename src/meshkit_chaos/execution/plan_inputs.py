@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 
 from meshkit_chaos.environments.registry import environment_folder, list_environment_ids
-from meshkit_chaos.input_files import load_both, load_scenarios_for
+from meshkit_chaos.input_files import load_scenarios_and_environment, load_scenarios_for
 from meshkit_chaos.scenario.environment import EnvironmentDescription
 from meshkit_chaos.scenario.model import ScenarioFile
 
@@ -18,5 +18,5 @@ def load_for_plan(file: Path, environment: str | None) -> tuple[ScenarioFile, En
         state = load_state(environment_folder(environment))
         if state is not None:
             return load_scenarios_for(file, state.description), state.description
-    scenarios, described, _ = load_both(file, Path(environment) if environment else None)
-    return scenarios, described
+    scenarios, description, _ = load_scenarios_and_environment(file, Path(environment) if environment else None)
+    return scenarios, description

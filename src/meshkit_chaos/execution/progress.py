@@ -11,7 +11,7 @@ from typing import Final
 
 from rich.console import Console
 
-from meshkit_chaos.execution.run_targets import Talk
+from meshkit_chaos.execution.run_targets import RunObservers
 from meshkit_chaos.journal import events as ev
 from meshkit_chaos.json_codec import encode
 from meshkit_chaos.judge.verdict import Verdict
@@ -20,10 +20,10 @@ from meshkit_chaos.report.live_view import LiveView
 from meshkit_chaos.report.text_escaping import truncate
 from meshkit_chaos.scenario.model import Scenario
 
-_LONGEST_EVENT: Final = 400
+_MAX_EVENT_LENGTH: Final = 400
 
 
-def _terminal() -> Console | None:
+def _get_terminal() -> Console | None:
     """Return the stderr terminal to draw on, or None without a terminal, with --quiet or --verbose, or under the API."""
     if (
         not sys.stderr.isatty()
@@ -37,7 +37,7 @@ def _terminal() -> Console | None:
     return Console(stderr=True)
 
 
-class RunTeller:
+class ProgressReporter:
     """A campaign listener that shows the progress of runs to the user, based on their journal entries."""
 
     def __init__(self, view: LiveView, *, echo: Callable[[str], None] = logger.info) -> None:
@@ -45,36 +45,36 @@ class RunTeller:
         self._echo = echo
         self._scenario = ""
 
-    def talk(self) -> Talk:
+    def build_observers(self) -> RunObservers:
         """Return the callbacks through which this reporter receives journal entries and repeated interrupts."""
-        return Talk(readers=(self._entry,), on_second_signal=self._second_signal)
+        return RunObservers(readers=(self._on_journal_entry,), on_second_signal=self._on_second_signal)
 
-    def _entry(self, entry: ev.Entry) -> None:
+    def _on_journal_entry(self, entry: ev.Entry) -> None:
         """Pass a journal entry to the live view, and log it at debug level."""
         if isinstance(entry.event, ev.RunStarted):
             self._scenario = entry.event.plan.scenario.id
         if logger.isEnabledFor(logging.DEBUG):
-            logger.debug(f"journal entry {entry.seq}: {truncate(encode(entry.event).decode(), _LONGEST_EVENT)}")
+            logger.debug(f"journal entry {entry.seq}: {truncate(encode(entry.event).decode(), _MAX_EVENT_LENGTH)}")
         self._view.add_entry(self._scenario, entry)
 
-    def _second_signal(self) -> None:
+    def _on_second_signal(self) -> None:
         """Warn that the rollback is still running, and explain how to force an exit."""
         logger.warning(
             f"the rollback is still running; to force an exit, run kill -9 {os.getpid()} (the watchdog or `meshkit-chaos "
             "recover` then finishes the rollback)"
         )
 
-    def began(self, scenario: Scenario, number: int) -> None:
+    def on_run_started(self, scenario: Scenario, number: int) -> None:
         """Print the number of the run that is starting, if the scenario is repeated."""
-        most = scenario.repeats.up_to
+        max_runs = scenario.repeats.up_to
         count = (
-            f" of up to {most}"
-            if number <= most
-            else f": repeated because an earlier run had no pass or fail verdict (up to {most} are needed)"
+            f" of up to {max_runs}"
+            if number <= max_runs
+            else f": repeated because an earlier run had no pass or fail verdict (up to {max_runs} are needed)"
         )
-        self._echo("" if most == 1 else f"\nrun {number}{count}")
+        self._echo("" if max_runs == 1 else f"\nrun {number}{count}")
 
-    def judged(self, verdict: Verdict) -> None:
+    def on_verdict(self, verdict: Verdict) -> None:
         """Print the verdict of a finished run."""
         self._echo(f"          → {verdict.verdict}" + (", without its faults" if verdict.control else ""))
 
@@ -84,7 +84,7 @@ class RunTeller:
 
 
 @contextmanager
-def live_progress() -> Iterator[RunTeller]:
+def live_progress() -> Iterator[ProgressReporter]:
     """Show the progress of runs inside the block: redrawn on a terminal, and as log messages elsewhere."""
-    with LiveView(echo=logger.info, console=_terminal()) as view:
-        yield RunTeller(view)
+    with LiveView(echo=logger.info, console=_get_terminal()) as view:
+        yield ProgressReporter(view)

@@ -10,8 +10,8 @@ from pathlib import Path
 from typing import Final
 
 from meshkit_chaos.campaign.campaign import RUNS
-from meshkit_chaos.campaign.invocation_log import LOG, InvocationStarted, read_log
-from meshkit_chaos.campaign.results import left_dirty
+from meshkit_chaos.campaign.invocation_log import LOG, InvocationStarted, read_invocation_log
+from meshkit_chaos.campaign.results import find_dirty_runs
 from meshkit_chaos.clock import SystemClock, boot_id
 from meshkit_chaos.environments.registry import environment_folder, list_environment_ids
 from meshkit_chaos.environments.state import (
@@ -32,7 +32,7 @@ from meshkit_chaos.errors import (
     JournalDamaged,
     UsageError,
 )
-from meshkit_chaos.execution.persistent_run_target import attach, waited
+from meshkit_chaos.execution.persistent_run_target import attach_environment, retry_while_busy
 from meshkit_chaos.journal import events as ev
 from meshkit_chaos.journal.record import fault_windows
 from meshkit_chaos.journal.store import JOURNAL
@@ -45,7 +45,7 @@ from meshkit_chaos.scenario.environment import EnvironmentDescription
 from meshkit_chaos.scenario.kinds.registry import is_deployed, kind_of
 from meshkit_chaos.slo import Duration
 
-_AT_WORK: Final = "the run is still in progress, or its watchdog is rolling it back"
+_RUN_IN_PROGRESS: Final = "the run is still in progress, or its watchdog is rolling it back"
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -56,9 +56,9 @@ class Means:
     even if their binary or configuration changed.
     """
 
-    allow: bool
-    described: EnvironmentDescription | None
-    given: dict[str, str]
+    allow_commands: bool
+    description: EnvironmentDescription | None
+    variables: dict[str, str]
     accept: bool
 
 
@@ -71,70 +71,73 @@ class RecoveredRun:
     """
 
     run: Path
-    said: str
+    message: str
     left: tuple[str, ...] = ()
     seen: bool = False
 
 
-def recover(target: str | None, means: Means, *, history: str, lease: str | None, wait: Duration) -> list[RecoveredRun]:
+def recover(target: str | None, options: Means, *, history: str, lease: str | None, wait: Duration) -> list[RecoveredRun]:
     """Roll back a run, the runs of an invocation, or an environment by its id; by default, every registered environment."""
-    if target is None and means.described is not None:
-        targets = _described(means.described)
-        if is_deployed(means.described):
-            means = replace(means, described=None)  # the saved state has the commands that started its members
+    if target is None and options.description is not None:
+        targets = _find_runs_for_environment(options.description)
+        if is_deployed(options.description):
+            options = replace(options, description=None)  # the saved state has the commands that started its members
     else:
-        targets = _targets(target)
-    recovered = [_under_lease(run, environment, means, history=history, name=lease, wait=wait) for run, environment in targets]
-    return [*recovered, *(_torn_down(run) for run in _dirty_runs(target) if run not in dict(targets))]
+        targets = _find_runs_for_target(target)
+    recovered = [
+        _recover_under_lease(run, environment, options, history=history, lease_name=lease, wait=wait)
+        for run, environment in targets
+    ]
+    return [*recovered, *(_describe_torn_down_run(run) for run in _find_dirty_runs(target) if run not in dict(targets))]
 
 
-def _dirty_runs(target: str | None) -> tuple[Path, ...]:
+def _find_dirty_runs(target: str | None) -> tuple[Path, ...]:
     """Return the runs of the invocation ``target`` that ended dirty, including runs with nothing left to roll back."""
-    return left_dirty(Path(target)) if target is not None and (Path(target) / LOG).is_file() else ()
+    return find_dirty_runs(Path(target)) if target is not None and (Path(target) / LOG).is_file() else ()
 
 
-def _torn_down(run: Path) -> RecoveredRun:
+def _describe_torn_down_run(run: Path) -> RecoveredRun:
     """Return the result for a dirty run whose environment no longer exists, stating the original problem."""
     reason = determine_environment_state(read_events(run))[1]
-    said = (
+    message = (
         f"nothing to roll back, because the environment was torn down or no longer exists. The original problem was: {reason}"
     )
-    return RecoveredRun(run=run, said=said)
+    return RecoveredRun(run=run, message=message)
 
 
-def _under_lease(
-    run: Path, environment: Path | None, means: Means, *, history: str, name: str | None, wait: Duration
+def _recover_under_lease(
+    run: Path, environment: Path | None, options: Means, *, history: str, lease_name: str | None, wait: Duration
 ) -> RecoveredRun:
     """Recover a run while holding every lease that it held or that its environment requires.
 
     The leases prevent rolling back a fault that belongs to a run on another machine. Afterwards, each lease records the
     observed state of the environment, because the next holder relies on it.
     """
-    from meshkit_chaos.execution.leases import holding  # noqa: PLC0415  # the database is slow to import
+    from meshkit_chaos.execution.leases import hold_lease  # noqa: PLC0415  # the database is slow to import
 
-    demanded = means.described.lease if means.described is not None else ""
+    required = options.description.lease if options.description is not None else ""
     try:
-        with ExitStack() as held:
+        with ExitStack() as stack:
             leases = [
-                held.enter_context(holding(history, lease, wait=wait, recovers=True))
-                for lease in sorted({name or "", demanded, *_leases_of(run, environment)} - {""})
+                stack.enter_context(hold_lease(history, lease, wait=wait, for_recovery=True))
+                for lease in sorted({lease_name or "", required, *_find_lease_names(run, environment)} - {""})
             ]
-            told = _recover(run, environment, means, wait=wait, broken=any(lease.was for lease in leases))
+            result = _recover_run(run, environment, options, wait=wait, known_dirty=any(lease.was for lease in leases))
             for lease in leases:
-                lease.dirty = "; ".join(told.left) if told.seen else lease.was if told.left else ""
-            return told
+                lease.dirty = "; ".join(result.left) if result.seen else lease.was if result.left else ""
+            return result
     except EnvironmentBusy as error:
-        return RecoveredRun(run=run, left=(error.message,), said=f"cannot recover: {error.message}; {error.hint}")
+        return RecoveredRun(run=run, left=(error.message,), message=f"cannot recover: {error.message}; {error.hint}")
     except HistoryProblem as error:
-        alone = (
+        hint = (
             "if nothing else is using the environment, pass another --history, and recover again when this history is available"
         )
         return RecoveredRun(
-            run=run, left=(error.message,), said=f"cannot recover without the environment's lease: {error.message}; {alone}"
+            run=run, left=(error.message,), message=f"cannot recover without the environment's lease: {error.message}; {hint}"
         )
 
 
-def _leases_of(run: Path, environment: Path | None) -> Iterator[str]:
+def _find_lease_names(run: Path, environment: Path | None) -> Iterator[str]:
     """Yield the lease names in the environment's state, the run's journal and its invocation's log.
 
     A name may be empty. The search ends at the first source that cannot be read.
@@ -147,61 +150,68 @@ def _leases_of(run: Path, environment: Path | None) -> Iterator[str]:
         if started is not None:
             yield started.plan.environment.lease
         invocation = run.absolute().parents[2]
-        lines = read_log(invocation) if (invocation / LOG).is_file() else ()
+        lines = read_invocation_log(invocation) if (invocation / LOG).is_file() else ()
         yield next((line.lease for line in lines if isinstance(line, InvocationStarted)), "")
     except ChaosError:
         return
 
 
-def _recover(run: Path, environment: Path | None, means: Means, *, wait: Duration, broken: bool) -> RecoveredRun:
+def _recover_run(run: Path, environment: Path | None, options: Means, *, wait: Duration, known_dirty: bool) -> RecoveredRun:
     """Roll back one run, waiting up to ``wait`` if it is still in progress. Errors are returned in the result."""
 
-    def once() -> RecoveryResult:
+    def try_rollback() -> RecoveryResult:
         """Attempt the rollback once. Raises EnvironmentBusy if another process holds the run's journal."""
         try:
-            return _undone(run, environment, means, broken=broken)
+            return _roll_back(run, environment, options, known_dirty=known_dirty)
         except BlockingIOError:  # the journal may be the only lock left, if the environment's state is gone
-            raise EnvironmentBusy(_AT_WORK, hint="wait for it with --wait") from None
+            raise EnvironmentBusy(_RUN_IN_PROGRESS, hint="wait for it with --wait") from None
 
     try:
-        undone = waited(once, wait)
+        outcome = retry_while_busy(try_rollback, wait)
     except EnvironmentBusy:
-        return RecoveredRun(run=run, left=("the run is still in progress",), said=_AT_WORK)
+        return RecoveredRun(run=run, left=("the run is still in progress",), message=_RUN_IN_PROGRESS)
     except ChaosError as error:
-        return RecoveredRun(run=run, left=(error.message,), said=f"cannot recover: {error.message} {error.hint}".rstrip())
-    if undone.left:
-        anew = (
+        return RecoveredRun(run=run, left=(error.message,), message=f"cannot recover: {error.message} {error.hint}".rstrip())
+    if outcome.left:
+        hint = (
             "; if the new build was deployed on purpose, add --accept"
-            if any(one.endswith(BUILD_DIFFERENCES) for one in undone.left)
+            if any(one.endswith(BUILD_DIFFERENCES) for one in outcome.left)
             else ""
         )
-        return RecoveredRun(run=run, left=undone.left, said=f"still wrong: {'; '.join(undone.left)}{anew}", seen=True)
-    return RecoveredRun(run=run, said="rolled back; the environment is clean" if undone.acted else "nothing to roll back")
+        return RecoveredRun(run=run, left=outcome.left, message=f"still wrong: {'; '.join(outcome.left)}{hint}", seen=True)
+    return RecoveredRun(run=run, message="rolled back; the environment is clean" if outcome.acted else "nothing to roll back")
 
 
-def _undone(run: Path, environment: Path | None, means: Means, *, broken: bool) -> RecoveryResult:
+def _roll_back(run: Path, environment: Path | None, options: Means, *, known_dirty: bool) -> RecoveryResult:
     """Roll back a run from its journal. If the journal is missing, inspect the environment's current state instead."""
-    if means.described is not None:
-        _register_anew(means.described, environment, means)
-    if environment is not None and not _is_there(run, environment):
-        if means.accept:
+    if options.description is not None:
+        _reregister_environment(options.description, environment, options)
+    if environment is not None and not _has_matching_journal(run, environment):
+        if options.accept:
             return asyncio.run(accept_current_state(environment))
-        broken = broken or bool(_notes(environment))
-        return asyncio.run(recover_without_journal(environment, run, broken=broken))
-    _register_from_record(run, means)
-    undone = asyncio.run(undo_run(run, SystemClock(), RecoveryOptions(writer="recover", reason="the recover command was run")))
-    if undone.left and means.accept and (started := read_events(run).started) is not None and not started.deployed:
+        known_dirty = known_dirty or bool(_read_recovery_markers(environment))
+        return asyncio.run(recover_without_journal(environment, run, broken=known_dirty))
+    _register_from_journal(run, options)
+    outcome = asyncio.run(undo_run(run, SystemClock(), RecoveryOptions(writer="recover", reason="the recover command was run")))
+    if outcome.left and options.accept and (started := read_events(run).started) is not None and not started.deployed:
         return asyncio.run(accept_current_state(environment_folder(started.environment_id)))
-    return undone
+    return outcome
 
 
-def _register_anew(described: EnvironmentDescription, environment: Path | None, means: Means) -> None:
+def _reregister_environment(description: EnvironmentDescription, state_dir: Path | None, options: Means) -> None:
     """Register the environment again with updated actions or addresses, keeping its pending rollback state."""
-    name = environment.name if environment is not None else described.name
-    attach(described, means.given, environment_id=name, allow=means.allow, wait=Duration(0), dirty=True)
+    name = state_dir.name if state_dir is not None else description.name
+    attach_environment(
+        description,
+        options.variables,
+        environment_id=name,
+        allow_commands=options.allow_commands,
+        wait=Duration(0),
+        allow_dirty=True,
+    )
 
 
-def _register_from_record(run: Path, means: Means) -> None:
+def _register_from_journal(run: Path, options: Means) -> None:
     """Register an attached environment from the run's journal if its state directory is gone.
 
     Its commands must be allowed again. Raises EnvironmentDirty if the environment was deployed, and CannotRun if the directory
@@ -214,33 +224,40 @@ def _register_from_record(run: Path, means: Means) -> None:
     folder = environment_folder(started.environment_id)
     if (folder / STATE).exists():
         return
-    described = started.plan.environment
-    if is_deployed(described):
-        hit = ", ".join(sorted({name for window in fault_windows(record) for name in window.members}))
-        left = _pids(record.last(ev.FingerprintTaken))
+    description = started.plan.environment
+    if is_deployed(description):
+        affected = ", ".join(sorted({name for window in fault_windows(record) for name in window.members}))
+        pids = _format_member_pids(record.last(ev.FingerprintTaken))
         raise EnvironmentDirty(
             f"the saved state of environment {started.environment_id} is missing, so the members that the faults affected "
-            f"({hit}) cannot be restarted or resumed",
-            hint=f"stop the environment's remaining processes ({left}), then start the environment again with `meshkit-chaos "
+            f"({affected}) cannot be restarted or resumed",
+            hint=f"stop the environment's remaining processes ({pids}), then start the environment again with `meshkit-chaos "
             "env up`",
         )
-    if not Path(described.path).parent.is_dir():
+    if not Path(description.path).parent.is_dir():
         raise CannotRun(
-            f"environment {started.environment_id} is not registered here, and its file is not at {described.path}",
+            f"environment {started.environment_id} is not registered here, and its file is not at {description.path}",
             hint="pass the current environment file with --env FILE",
         )
     logger.info(f"environment {started.environment_id} is not registered here; registering it from the run's journal")
-    attach(described, means.given, environment_id=started.environment_id, allow=means.allow, wait=Duration(0), dirty=True)
+    attach_environment(
+        description,
+        options.variables,
+        environment_id=started.environment_id,
+        allow_commands=options.allow_commands,
+        wait=Duration(0),
+        allow_dirty=True,
+    )
     save_open_run(folder, OpenRun(run=str(run.absolute()), id=started.run))
 
 
-def _pids(taken: tuple[ev.Entry, ev.FingerprintTaken] | None) -> str:
+def _format_member_pids(fingerprint: tuple[ev.Entry, ev.FingerprintTaken] | None) -> str:
     """Format the pid of each member in a recorded fingerprint as a comma-separated list."""
-    members = taken[1].members if taken is not None else {}
+    members = fingerprint[1].members if fingerprint is not None else {}
     return ", ".join(f"{name}: pid {state.identity.partition('@')[0]}" for name, state in members.items() if state.identity)
 
 
-def _is_there(run: Path, environment: Path) -> bool:
+def _has_matching_journal(run: Path, state_dir: Path) -> bool:
     """Return whether the directory ``run`` still holds the journal that the environment's state refers to.
 
     The journal may have been moved, and another run's journal may have taken its place.
@@ -248,57 +265,57 @@ def _is_there(run: Path, environment: Path) -> bool:
     if not (run / JOURNAL).is_file():
         return False
     started = read_events(run).started
-    return started is None or is_pending_run(environment, run, started.run)
+    return started is None or is_pending_run(state_dir, run, started.run)
 
 
-def _targets(target: str | None) -> list[tuple[Path, Path | None]]:
+def _find_runs_for_target(target: str | None) -> list[tuple[Path, Path | None]]:
     """Return the runs to roll back for a run, an invocation, an environment id, or by default all environments.
 
     A run that was found through an environment is paired with that environment's state directory. Raises UsageError for an
     unknown target.
     """
     if target is None:
-        return [found for name in list_environment_ids() for found in _run_of(name)]
-    place = Path(target)
-    if (place / JOURNAL).is_file():
-        return [(place, None)]
-    if (place / LOG).is_file() or (place / RUNS).is_dir():
-        return [(run, None) for run in runs_to_recover(place)]
+        return [found for name in list_environment_ids() for found in _find_unfinished_run(name)]
+    path = Path(target)
+    if (path / JOURNAL).is_file():
+        return [(path, None)]
+    if (path / LOG).is_file() or (path / RUNS).is_dir():
+        return [(run, None) for run in find_runs_to_recover(path)]
     if environment_folder(target).is_dir():
-        return _run_of(target)
+        return _find_unfinished_run(target)
     raise UsageError(
         f"{target} is not a run, an invocation or an environment", hint="`meshkit-chaos env status` lists the environments"
     )
 
 
-def _described(environment: EnvironmentDescription) -> list[tuple[Path, Path | None]]:
+def _find_runs_for_environment(environment: EnvironmentDescription) -> list[tuple[Path, Path | None]]:
     """Return the (run, state directory) pairs to recover for an environment file.
 
     An attached environment is inspected even if no unfinished run is known.
     """
     folder = environment_folder(environment.name)
-    return _run_of(environment.name) or ([] if is_deployed(environment) else [(folder, folder)])
+    return _find_unfinished_run(environment.name) or ([] if is_deployed(environment) else [(folder, folder)])
 
 
-def _run_of(environment_id: str) -> list[tuple[Path, Path | None]]:
+def _find_unfinished_run(environment_id: str) -> list[tuple[Path, Path | None]]:
     """Return the (run, state directory) pair of the run that left an environment open or dirty, or an empty list.
 
     If the run's directory is unknown, the state directory stands in for it.
     """
     folder = environment_folder(environment_id)
-    notes = _notes(folder)
-    if not notes:
+    markers = _read_recovery_markers(folder)
+    if not markers:
         return []
-    named = next((note.run for note in notes if note.run), "")
+    named = next((marker.run for marker in markers if marker.run), "")
     return [(Path(named) if named else folder, folder)]
 
 
-def _notes(folder: Path) -> list[Quarantine | OpenRun]:
+def _read_recovery_markers(folder: Path) -> list[Quarantine | OpenRun]:
     """Return the dirty marker and the open-run marker in an environment's state directory, if they exist."""
     return [note for note in (load_quarantine(folder), load_open_run(folder)) if note is not None]
 
 
-def runs_to_recover(out: Path) -> list[Path]:
+def find_runs_to_recover(out: Path) -> list[Path]:
     """Return the runs in a results directory whose journals do not show a complete rollback."""
     found = []
     for journal in sorted((out / RUNS).glob(f"*/*/{JOURNAL}")):
@@ -306,12 +323,12 @@ def runs_to_recover(out: Path) -> list[Path]:
             record = read_events(journal.parent)
         except JournalDamaged:
             continue
-        if record.started is not None and _can_be_undone(record.started) and not is_cleaned_up(record):
+        if record.started is not None and _can_roll_back(record.started) and not is_cleaned_up(record):
             found.append(journal.parent)
     return found
 
 
-def _can_be_undone(started: ev.RunStarted) -> bool:
+def _can_roll_back(started: ev.RunStarted) -> bool:
     """Return whether a run's environment can still exist: a reboot ends local processes, but not containers
     or remote members.
     """

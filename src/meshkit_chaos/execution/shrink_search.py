@@ -8,12 +8,12 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from meshkit_chaos.campaign.campaign import Campaign, Execute
+from meshkit_chaos.campaign.campaign import Campaign, RunExecutor
 from meshkit_chaos.campaign.failure_statistics import SequentialTest
-from meshkit_chaos.campaign.scenario_shrinker import Questions, Shrunk, shrink
-from meshkit_chaos.campaign.shrink_attempts import Attempts
+from meshkit_chaos.campaign.scenario_shrinker import ShrinkConfig, ShrinkOutcome, shrink
+from meshkit_chaos.campaign.shrink_attempts import ShrinkAttempts
 from meshkit_chaos.errors import CannotRun, UsageError
-from meshkit_chaos.execution.invocation import lease_for
+from meshkit_chaos.execution.invocation import hold_environment_lease
 from meshkit_chaos.execution.run_targets import RunTarget
 from meshkit_chaos.journal import events as ev
 from meshkit_chaos.judge.verdict import Verdict
@@ -22,7 +22,7 @@ from meshkit_chaos.scenario.environment import EnvironmentDescription
 from meshkit_chaos.scenario.model import Scenario
 from meshkit_chaos.slo import Duration
 
-FAILING = "failing.yaml"
+FAILING_SCENARIO_FILE = "failing.yaml"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -51,49 +51,55 @@ class ShrinkOptions:
     variables: dict[str, str]
     allow_commands: bool
     history: str
-    error: float
+    error_rate: float
     first: int
-    confirm: int
-    most: int | None
+    confirmation_runs: int
+    max_runs: int | None
     budget: Duration | None
     resume: bool
 
 
-def shrink_run(failed: FailedRun, options: ShrinkOptions, *, stopped: Callable[[], str]) -> tuple[Shrunk, Attempts]:
+def shrink_run(
+    failed: FailedRun, options: ShrinkOptions, *, stopped: Callable[[], str]
+) -> tuple[ShrinkOutcome, ShrinkAttempts]:
     """Search for the smallest scenario that still fails. The search ends early once ``stopped`` returns a reason."""
-    variables = {**_given(failed.started), **options.variables}
-    _prepare(options.out, failed, resume=options.resume)
+    variables = {**_get_recorded_variables(failed.started), **options.variables}
+    _prepare_output_directory(options.out, failed, resume=options.resume)
     with (
-        closing(_open(options.out / FAILING, options.environment, variables, allow=options.allow_commands)) as place,
-        lease_for(place, options.history, None, wait=Duration(0)) as lease,
+        closing(
+            _open_target(
+                options.out / FAILING_SCENARIO_FILE, options.environment, variables, allow_commands=options.allow_commands
+            )
+        ) as run_target,
+        hold_environment_lease(run_target, options.history, None, wait=Duration(0)) as lease,
     ):
-        add_redactor(place.redactor.text)
-        scenario = _reduced_to(failed, place.description)
-        place.permit([scenario], allow=options.allow_commands)
-        attempts = _attempts(
+        add_redactor(run_target.redactor.text)
+        scenario = _restrict_to_objective(failed, run_target.description)
+        run_target.authorize_commands([scenario], allow=options.allow_commands)
+        attempts = _open_attempts(
             failed,
-            place,
+            run_target,
             options.out,
-            execute=lease.guarded(place.execute) if lease else place.execute,
-            error=options.error,
-            most=options.most,
+            execute=lease.guard(run_target.execute) if lease else run_target.execute,
+            error_rate=options.error_rate,
+            most=options.max_runs,
             budget=options.budget,
             resume=options.resume,
         )
         with closing(attempts):
-            questions = Questions(
-                sound=_unless(stopped, _soundness(scenario, place, failed.seed)),
-                attempt=_unless(stopped, attempts.search),
-                again=_unless(stopped, attempts.confirm),
-                told=_Told(attempts),
-                error=options.error,
+            questions = ShrinkConfig(
+                is_valid=_make_interruptible(stopped, _build_candidate_validator(scenario, run_target, failed.seed)),
+                attempt=_make_interruptible(stopped, attempts.search),
+                confirm_attempt=_make_interruptible(stopped, attempts.confirm),
+                progress=_SearchLogger(attempts),
+                error=options.error_rate,
                 first=options.first,
-                confirm=options.confirm,
+                confirm_runs=options.confirmation_runs,
             )
             return shrink(scenario, questions), attempts
 
 
-def read_failed_run(place: Path, objective: str | None) -> FailedRun:
+def read_failed_run(run_dir: Path, objective: str | None) -> FailedRun:
     """Load a failed run and choose the objective to reproduce: ``objective``, or by default the first missed one.
 
     Raises UsageError if the run did not miss that objective, or missed none.
@@ -101,29 +107,29 @@ def read_failed_run(place: Path, objective: str | None) -> FailedRun:
     from meshkit_chaos.journal.record_reader import read_record  # noqa: PLC0415  # start-up time
     from meshkit_chaos.judge.judge import judge  # noqa: PLC0415  # start-up time
 
-    record = read_record(place)
+    record = read_record(run_dir)
     verdict = judge(record)
     if record.started is None:
-        raise UsageError(f"the journal in {place} does not record which scenario was run")
-    missed = _missed(verdict)
+        raise UsageError(f"the journal in {run_dir} does not record which scenario was run")
+    missed = _list_missed_objectives(verdict)
     if not missed:
         raise UsageError(
-            f"the run in {place} missed no objective: its verdict is {verdict.verdict}",
+            f"the run in {run_dir} missed no objective: its verdict is {verdict.verdict}",
             hint="only a failed run can be reduced; an invalid or inconclusive run has no failure to reproduce",
         )
     if objective is not None and objective not in missed:
         raise UsageError(f"the run did not miss the objective {objective!r}", hint=f"it missed: {', '.join(missed)}")
-    return FailedRun(folder=place, started=record.started, objective=objective or missed[0])
+    return FailedRun(folder=run_dir, started=record.started, objective=objective or missed[0])
 
 
-def _missed(verdict: Verdict) -> list[str]:
+def _list_missed_objectives(verdict: Verdict) -> list[str]:
     """Return the ids of the objectives that failed in a run."""
     from meshkit_chaos.judge.repeat_decision import objective_verdicts  # noqa: PLC0415  # start-up time
 
-    return [name for name, said in objective_verdicts(verdict).items() if said == "fail"]
+    return [name for name, result in objective_verdicts(verdict).items() if result == "fail"]
 
 
-def _prepare(out: Path, failed: FailedRun, *, resume: bool) -> None:
+def _prepare_output_directory(out: Path, failed: FailedRun, *, resume: bool) -> None:
     """Create ``out`` and write the failed run's scenario into it.
 
     Raises UsageError if ``out`` cannot be written, or is not empty and the search is not being resumed.
@@ -137,18 +143,18 @@ def _prepare(out: Path, failed: FailedRun, *, resume: bool) -> None:
         )
     try:
         out.mkdir(parents=True, exist_ok=True)
-        (out / FAILING).write_text(scenario_to_yaml(failed.scenario, environment=None), encoding="utf-8")
+        (out / FAILING_SCENARIO_FILE).write_text(scenario_to_yaml(failed.scenario, environment=None), encoding="utf-8")
     except OSError as error:
         raise UsageError(f"{out} cannot be written: {error.strerror}", hint="choose another directory with --out") from error
 
 
-def _given(started: ev.RunStarted) -> dict[str, str]:
+def _get_recorded_variables(started: ev.RunStarted) -> dict[str, str]:
     """Return the ``--var`` values of the recorded run if it deployed its own environment, and otherwise nothing."""
     environment = started.plan.environment
     return {name: environment.vars[name] for name in environment.given} if started.deployed else {}
 
 
-def recorded_environment(started: ev.RunStarted) -> str:
+def find_recorded_environment(started: ev.RunStarted) -> str:
     """Return the environment of a recorded run: the path of its file, or the id of the running environment.
 
     Raises UsageError if the file no longer exists.
@@ -164,21 +170,21 @@ def recorded_environment(started: ev.RunStarted) -> str:
     return str(path)
 
 
-def _open(file: Path, where: str, variables: dict[str, str], *, allow: bool) -> RunTarget:
+def _open_target(file: Path, environment: str, variables: dict[str, str], *, allow_commands: bool) -> RunTarget:
     """Open the environment for a scenario file as a run target, without progress output and without waiting."""
-    from meshkit_chaos.execution.invocation import open_place  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.execution.run_targets import Talk  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.execution.invocation import open_run_target  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.execution.run_targets import RunObservers  # noqa: PLC0415  # start-up time
     from meshkit_chaos.slo import Duration  # noqa: PLC0415  # start-up time
 
-    return open_place(file, where, variables, Talk(), wait=Duration(0), allow=allow)[0]
+    return open_run_target(file, environment, variables, RunObservers(), wait=Duration(0), allow_commands=allow_commands)[0]
 
 
-def _reduced_to(failed: FailedRun, description: EnvironmentDescription) -> Scenario:
+def _restrict_to_objective(failed: FailedRun, description: EnvironmentDescription) -> Scenario:
     """Return the failed run's scenario with only the missed objective. Raises CannotRun if that scenario is not valid."""
-    from meshkit_chaos.campaign.scenario_reductions import about_only  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.campaign.scenario_reductions import with_single_objective  # noqa: PLC0415  # start-up time
 
-    scenario = about_only(failed.scenario, failed.objective)
-    if (problem := _unsound(scenario, description, admitted=None)) is not None:
+    scenario = with_single_objective(failed.scenario, failed.objective)
+    if (problem := _find_validation_problem(scenario, description, allowed_rules=None)) is not None:
         raise CannotRun(
             f"the recorded scenario is not valid in this version: {problem}",
             hint="run the scenario again, and shrink the new run",
@@ -186,7 +192,9 @@ def _reduced_to(failed: FailedRun, description: EnvironmentDescription) -> Scena
     return scenario
 
 
-def _unsound(scenario: Scenario, description: EnvironmentDescription, *, admitted: frozenset[str] | None) -> str | None:
+def _find_validation_problem(
+    scenario: Scenario, description: EnvironmentDescription, *, allowed_rules: frozenset[str] | None
+) -> str | None:
     """Return why the scenario is invalid or does not survive a YAML round trip, or None if it is valid.
 
     Warnings count as problems unless their rule is in ``allowed_rules``. If that is None, all warnings are allowed.
@@ -196,7 +204,7 @@ def _unsound(scenario: Scenario, description: EnvironmentDescription, *, admitte
 
     loaded = load_scenarios(scenario_to_yaml(scenario, environment=None).encode(), path="smaller.yaml", environment=description)
     for problem in loaded.problems:
-        if problem.severity == "error" or (admitted is not None and problem.rule not in admitted):
+        if problem.severity == "error" or (allowed_rules is not None and problem.rule not in allowed_rules):
             return f"{problem.message} [{problem.rule}]"
     return (
         None
@@ -205,110 +213,114 @@ def _unsound(scenario: Scenario, description: EnvironmentDescription, *, admitte
     )
 
 
-def _unless(stopped: Callable[[], str], ask: Callable[[Scenario], bool]) -> Callable[[Scenario], bool]:
+def _make_interruptible(stopped: Callable[[], str], predicate: Callable[[Scenario], bool]) -> Callable[[Scenario], bool]:
     """Wrap ``predicate`` so that it ends the search once ``stopped`` returns a reason.
 
     This handles a signal that arrives between runs. The best result so far is kept.
     """
     from meshkit_chaos.campaign.scenario_shrinker import Stopped  # noqa: PLC0415  # start-up time
 
-    def asked(form: Scenario) -> bool:
+    def check_unless_stopped(candidate: Scenario) -> bool:
         """Apply the wrapped predicate to a candidate scenario, or end the search if a stop was requested."""
         if reason := stopped():
             raise Stopped(reason, over=True)
-        return ask(form)
+        return predicate(candidate)
 
-    return asked
+    return check_unless_stopped
 
 
-def _soundness(scenario: Scenario, place: RunTarget, seed: int) -> Callable[[Scenario], bool]:
+def _build_candidate_validator(scenario: Scenario, run_target: RunTarget, seed: int) -> Callable[[Scenario], bool]:
     """Return a predicate for whether a candidate scenario can be planned and has no more lint problems than ``scenario``."""
     from meshkit_chaos.plan import make_plan  # noqa: PLC0415  # start-up time
     from meshkit_chaos.scenario.load import load_scenarios  # noqa: PLC0415  # start-up time
     from meshkit_chaos.scenario.to_yaml import scenario_to_yaml  # noqa: PLC0415  # start-up time
 
     text = scenario_to_yaml(scenario, environment=None).encode()
-    admitted = frozenset(found.rule for found in load_scenarios(text, path="", environment=place.description).problems)
+    allowed_rules = frozenset(
+        found.rule for found in load_scenarios(text, path="", environment=run_target.description).problems
+    )
 
-    def sound(form: Scenario) -> bool:
+    def is_valid(candidate: Scenario) -> bool:
         """Return whether a candidate scenario has no new lint problems and can be planned."""
-        if _unsound(form, place.description, admitted=admitted) is not None:
+        if _find_validation_problem(candidate, run_target.description, allowed_rules=allowed_rules) is not None:
             return False
         try:
-            make_plan(form, place.description, place.capabilities, seed=seed)
+            make_plan(candidate, run_target.description, run_target.capabilities, seed=seed)
         except CannotRun:
             return False
         return True
 
-    return sound
+    return is_valid
 
 
-def _attempts(failed: FailedRun, place: RunTarget, out: Path, *, execute: Execute, error: float, **limits: Any) -> Attempts:
+def _open_attempts(
+    failed: FailedRun, run_target: RunTarget, out: Path, *, execute: RunExecutor, error_rate: float, **limits: Any
+) -> ShrinkAttempts:
     """Create the object that executes and records the runs of a shrink search in ``out``."""
-    from meshkit_chaos.campaign.shrink_attempts import Attempts, SearchStarted  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.campaign.shrink_attempts import ShrinkAttempts, ShrinkStarted  # noqa: PLC0415  # start-up time
     from meshkit_chaos.clock import SystemClock  # noqa: PLC0415  # start-up time
 
-    started = SearchStarted(
+    started = ShrinkStarted(
         run=failed.started.run,
         scenario=failed.scenario.id,
         objective=failed.objective,
         seed=failed.seed,
-        environment=place.description.digest,
-        error=error,
+        environment=run_target.description.digest,
+        error=error_rate,
     )
-    return Attempts(_campaign(failed, place, out, execute), started, clock=SystemClock(), **limits)
+    return ShrinkAttempts(_build_campaign(failed, run_target, out, execute), started, clock=SystemClock(), **limits)
 
 
-def _campaign(failed: FailedRun, place: RunTarget, out: Path, execute: Execute) -> Campaign:
+def _build_campaign(failed: FailedRun, run_target: RunTarget, out: Path, execute: RunExecutor) -> Campaign:
     """Return the campaign template for the search's runs.
 
     It reuses the failed run's seed and injection offset, so that only the system under test varies.
     """
     from meshkit_chaos.campaign.campaign import Campaign  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.execution.run_targets import environment_class  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.execution.run_targets import compute_environment_class  # noqa: PLC0415  # start-up time
 
     return Campaign(
         out=out,
         scenarios=(),
-        environment=place.description,
-        environment_class=environment_class(place.description),
-        capabilities=place.capabilities,
+        environment=run_target.description,
+        environment_class=compute_environment_class(run_target.description),
+        capabilities=run_target.capabilities,
         seed=failed.seed,
         moment=failed.started.plan.moment if failed.started.plan.aimed else None,  # the seed reproduces a random offset
         subject=failed.started.subject,
         selection=(failed.scenario.id,),
-        file=str(out / FAILING),
+        file=str(out / FAILING_SCENARIO_FILE),
         file_digest="",
         execute=execute,
-        listener=_Quiet(),
+        listener=_QuietListener(),
     )
 
 
-class _Quiet:
+class _QuietListener:
     """A campaign listener that only warns about scenarios that cannot run. The search logs its own progress."""
 
-    def began(self, scenario: Scenario, number: int) -> None: ...
-    def judged(self, verdict: Verdict) -> None: ...
+    def on_run_started(self, scenario: Scenario, number: int) -> None: ...
+    def on_verdict(self, verdict: Verdict) -> None: ...
     def refused(self, scenario: Scenario, reason: str) -> None:
         """Warn that a scenario cannot run, and why."""
         logger.warning(f"  {scenario.id} cannot run: {reason}")
 
 
-class _Told:
+class _SearchLogger:
     """A listener that logs the progress of a shrink search, with one line for each decision."""
 
-    def __init__(self, attempts: Attempts) -> None:
+    def __init__(self, attempts: ShrinkAttempts) -> None:
         self._attempts = attempts
 
-    def measured(self, failures: int, runs: int, test: SequentialTest | None) -> None:
+    def on_failure_rate(self, failures: int, runs: int, test: SequentialTest | None) -> None:
         """Log the failure rate of the original scenario, and the statistical test that the search will use."""
-        from meshkit_chaos.campaign.failure_statistics import rate_told  # noqa: PLC0415  # start-up time
+        from meshkit_chaos.campaign.failure_statistics import describe_failure_rate  # noqa: PLC0415  # start-up time
 
-        logger.info(f"the original scenario: {rate_told(failures, runs)}")
+        logger.info(f"the original scenario: {describe_failure_rate(failures, runs)}")
         if test is not None:
-            logger.info(test.sentence())
+            logger.info(test.describe())
 
-    def decided(self, what: str, kept: bool, failures: int, runs: int) -> None:
+    def on_decision(self, what: str, kept: bool, failures: int, runs: int) -> None:
         """Log whether a simplified scenario still fails, and in how many of its runs."""
         sign = "✓ still fails" if kept else "✗ no longer  "
         logger.info(f"{self._attempts.made:4} runs  {sign}  {failures} of {runs}  {what}")

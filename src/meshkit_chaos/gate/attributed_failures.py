@@ -10,7 +10,7 @@ from collections.abc import Iterable, Iterator, Mapping
 
 from msgspec import Struct, structs
 
-from meshkit_chaos.clock import minute
+from meshkit_chaos.clock import format_utc_minute
 from meshkit_chaos.gate.policy import Match
 from meshkit_chaos.gate.release_candidate import Subject
 from meshkit_chaos.history.data_model import PastScenario
@@ -75,7 +75,7 @@ def _valid_failures(own: Iterable[PastScenario]) -> Iterator[AttributedFailure]:
     """Yield the failed results that have no run marked as invalid."""
     for result in own:
         if result.verdict == "fail" and result.counts:
-            yield AttributedFailure(result=result, why=f"it failed at {minute(result.at)}")
+            yield AttributedFailure(result=result, why=f"it failed at {format_utc_minute(result.at)}")
 
 
 def _invalidated_failures(own: Iterable[PastScenario]) -> Iterator[AttributedFailure]:
@@ -95,7 +95,7 @@ def _pruned_failures(pruned: Iterable[PastScenario], subject: Subject, match: Ma
     for result in pruned:
         if subject.tested_by(result, match):
             yield AttributedFailure(
-                result=result, why=f"it failed at {minute(result.at)}, and that result has since been pruned"
+                result=result, why=f"it failed at {format_utc_minute(result.at)}, and that result has since been pruned"
             )
 
 
@@ -119,7 +119,7 @@ def same_binary_failure(result: PastScenario) -> AttributedFailure:
     The failure counts even if it was marked as invalid, because ignoring it requires an approval.
     """
     name = result.subject.get("commit") or ", ".join(f"{key}={value}" for key, value in result.subject.items())
-    why = f"the same binaries failed as {name or 'an unnamed build'} at {minute(result.at)}"
+    why = f"the same binaries failed as {name or 'an unnamed build'} at {format_utc_minute(result.at)}"
     return AttributedFailure(
         result=result, why=why if result.counts else f"{why}, {_describe_invalidation(result)}", of_other_commit=True
     )

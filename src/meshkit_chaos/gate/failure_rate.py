@@ -7,7 +7,7 @@ from dataclasses import replace
 
 from msgspec import structs
 
-from meshkit_chaos.clock import minute
+from meshkit_chaos.clock import format_utc_minute
 from meshkit_chaos.gate.decision import PASSING_CODES, Item
 from meshkit_chaos.gate.fix_confirmation import (
     DEFAULT_FAILURE_LIMIT,
@@ -39,9 +39,10 @@ def check_failure_rate(case: RequiredScenario, policy: Policy) -> Item | None:
     failed, tried = find_failed_nights(case, policy)
     if limit is None or len(failed) <= limit.at_most or case.nightly_overrides:
         return None
-    since = minute(first_night_start(limit, now=case.now))
+    since = format_utc_minute(first_night_start(limit, now=case.now))
     sentence = (
-        f"it failed on {len(failed)} of {format_count(tried, 'night')} since {since}, most recently at {minute(failed[0].at)}"
+        f"it failed on {len(failed)} of {format_count(tried, 'night')} since {since}, most recently at "
+        f"{format_utc_minute(failed[0].at)}"
     )
     sentence += f" in {cluster_of(failed[0])}" if cluster_of(failed[0]) else ""
     allowed = f"at most {limit.at_most} of {limit.nights} nights may fail"

@@ -7,7 +7,7 @@ from pathlib import Path
 from msgspec import Struct
 
 from meshkit_chaos.errors import UsageError
-from meshkit_chaos.git import run_git, what_to_do
+from meshkit_chaos.git import run_git, safe_directory_hint
 
 
 class FileAtRef(Struct, frozen=True):
@@ -27,7 +27,7 @@ def read_file_at_ref(ref: str, path: Path, *, option: str) -> FileAtRef:
     if resolved.returncode != 0:
         stderr = resolved.stderr.decode("utf-8", "replace").strip()
         why = stderr.partition("\n")[0]
-        hint = what_to_do(stderr) or "fetch it first, because a shallow checkout contains only one commit"
+        hint = safe_directory_hint(stderr) or "fetch it first, because a shallow checkout contains only one commit"
         raise UsageError(f"{option} {ref!r} is not a commit in this repository{f': {why}' if why else ''}", hint=hint)
     commit = resolved.stdout.decode("ascii").strip()
     shown = run_git(folder, "cat-file", "blob", f"{commit}:./{path.name}")

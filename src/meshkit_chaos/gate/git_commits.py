@@ -7,7 +7,7 @@ from pathlib import Path
 from msgspec import structs
 
 from meshkit_chaos.gate.release_candidate import MIN_HASH_LENGTH, Subject
-from meshkit_chaos.git import git_text
+from meshkit_chaos.git import git_output
 
 _TAGS = "refs/tags/"
 _MAX_ANCESTORS = 5000
@@ -18,7 +18,7 @@ _SHORTEST_HASH = 4
 def full_hash(name: str, folder: Path) -> str:
     """Return the hash of the commit that a ref or short hash names, or an empty string if git does not know it."""
     return (
-        git_text(folder, "rev-parse", "--verify", "--quiet", "--end-of-options", f"{name}^{{commit}}") if name.strip() else ""
+        git_output(folder, "rev-parse", "--verify", "--quiet", "--end-of-options", f"{name}^{{commit}}") if name.strip() else ""
     )
 
 
@@ -55,8 +55,8 @@ def with_git_details(subject: Subject, folder: Path) -> Subject:
     given = subject.commit.strip()
     if not (whole := full_hash(given, folder)):
         return subject
-    tags = git_text(folder, "tag", "--points-at", whole).splitlines()
-    objects = git_text(folder, "for-each-ref", "--format=%(objectname)", "--points-at", whole, _TAGS).split()
+    tags = git_output(folder, "tag", "--points-at", whole).splitlines()
+    objects = git_output(folder, "for-each-ref", "--format=%(objectname)", "--points-at", whole, _TAGS).split()
     names = (name for name in (given, *tags, *objects) if not whole.startswith(name.lower()))
     ambiguous = (whole[:length] for length in range(_SHORTEST_HASH, MIN_HASH_LENGTH))
     return structs.replace(
@@ -65,19 +65,19 @@ def with_git_details(subject: Subject, folder: Path) -> Subject:
         aliases=(whole,),
         movable=tuple(dict.fromkeys((*names, *ambiguous))),
         committed=commit_date(whole, folder),
-        ancestors=tuple(git_text(folder, "rev-list", "--first-parent", f"--max-count={_MAX_ANCESTORS}", whole).split()),
+        ancestors=tuple(git_output(folder, "rev-list", "--first-parent", f"--max-count={_MAX_ANCESTORS}", whole).split()),
         shallow=is_shallow(folder),
     )
 
 
 def is_shallow(folder: Path) -> bool:
     """Return whether the git repository is a shallow clone."""
-    return git_text(folder, "rev-parse", "--is-shallow-repository") == "true"
+    return git_output(folder, "rev-parse", "--is-shallow-repository") == "true"
 
 
 def commit_date(commit: str, folder: Path) -> int:
     """Return a commit's date in nanoseconds since the epoch, or 0 if git does not know the commit."""
-    seconds = git_text(folder, "show", "--no-patch", "--no-show-signature", "--format=%ct", commit)
+    seconds = git_output(folder, "show", "--no-patch", "--no-show-signature", "--format=%ct", commit)
     return int(seconds) * 10**9 if seconds.isdigit() else 0
 
 
@@ -86,5 +86,5 @@ def differs_only_in(file: Path, commit: str, other: str) -> bool:
     first, second = (full_hash(name, file.parent) for name in (commit, other))
     if not first or not second:
         return False
-    changed = git_text(file.parent, "diff", "--name-only", "--no-renames", first, second).splitlines()
-    return changed == [git_text(file.parent, "rev-parse", "--show-prefix") + file.name]
+    changed = git_output(file.parent, "diff", "--name-only", "--no-renames", first, second).splitlines()
+    return changed == [git_output(file.parent, "rev-parse", "--show-prefix") + file.name]

@@ -19,7 +19,7 @@ from meshkit_chaos.gate.relaxed_scenarios import CommittedScenario
 from meshkit_chaos.gate.restore_plan import RestorePlanner
 from meshkit_chaos.gate.scenario_files import DefinedScenario, ScenarioFiles, UnknownLimits, closest_definition
 from meshkit_chaos.gate.scenario_selection import explicit_scenarios
-from meshkit_chaos.git import git_text, run_git
+from meshkit_chaos.git import git_output, run_git
 from meshkit_chaos.history.data_model import PastScenario, RecordedScenarios
 from meshkit_chaos.scenario.environment import EnvironmentDescription
 from meshkit_chaos.scenario.model import ScenarioFile
@@ -65,15 +65,15 @@ class GitScenarios:
         if path.is_absolute() or any(PurePath(one) == path for one in files.invalid):
             return None
         commits = (self._source(branch).commit, self._ref)
-        return False if git_text(Path(), "log", "-1", "--format=%H", *commits, "--", f":(literal){file}") else None
+        return False if git_output(Path(), "log", "-1", "--format=%H", *commits, "--", f":(literal){file}") else None
 
     def build_has_file(self, path: str) -> bool | None:
         """Return whether the build has a file, or None if no commit of this clone has it or git does not know the build."""
         if not self._commit or Path(path).is_absolute():
             return None
-        if git_text(Path(), "ls-tree", self._commit, "--", path):
+        if git_output(Path(), "ls-tree", self._commit, "--", path):
             return True
-        return False if git_text(Path(), "log", "-1", "--all", "--format=%H", "--", f":(literal){path}") else None
+        return False if git_output(Path(), "log", "-1", "--all", "--format=%H", "--", f":(literal){path}") else None
 
     def own_environment(self, path: str) -> EnvironmentDescription | None:
         """Return the build's version of an environment file."""
@@ -82,7 +82,7 @@ class GitScenarios:
     def environment_versions(self, path: str) -> Iterator[tuple[str, EnvironmentDescription]]:
         """Yield the versions of an environment file on the policy's branch and before the build, newest first."""
         search = ("log", "--format=%H", f"--max-count={_MAX_VERSIONS}", self._ref, self._commit, "--", f":(literal){path}")
-        for commit in git_text(Path(), *search).split():
+        for commit in git_output(Path(), *search).split():
             if (version := self._environment(path, commit)) is not None:
                 yield commit, version
 
@@ -125,7 +125,7 @@ class GitScenarios:
         paths = dict.fromkeys((*(f":(literal){one.file}" for one in current), *_deleted_files([self._ref])))
         since = f"^{self._commit}" if self._commit else f"--since=@{min(result.at for result in failed) // 10**9}"
         search = ("log", "--format=%H", f"--max-count={_MOST_RELABELS}", self._ref, since, "--", *paths)
-        for commit in git_text(Path(), *search).split() if paths else ():
+        for commit in git_output(Path(), *search).split() if paths else ():
             yield from (definition.labels for definition in self._scenarios_at(commit))
 
     def _find_limit_source(self, branch: str) -> LimitSource:
@@ -173,8 +173,8 @@ class GitScenarios:
         """Return the entries of the policy's ``files`` that match no scenario file."""
         if not self._policy.files or not (trunk := self._source("").commit):
             return ()
-        top = Path(git_text(self._folder, "rev-parse", "--show-toplevel"))
-        tracked = git_text(top, "ls-files", "-z", "--", *_SUFFIXES).split("\0")
+        top = Path(git_output(self._folder, "rev-parse", "--show-toplevel"))
+        tracked = git_output(top, "ls-files", "-z", "--", *_SUFFIXES).split("\0")
         globs = (one for one in self._policy.files if not PurePath(one).is_absolute() and "**" not in one)
         on_disk = {str(path.relative_to(top)) for one in globs for path in top.glob(one)}
         names = {*self._candidate_files(trunk), *on_disk.difference(tracked)}  # generated files and submodules are not in git
@@ -197,7 +197,7 @@ class GitScenarios:
             "--",
             *paths,
         )
-        commits = git_text(Path(), *search).split() if paths else ()
+        commits = git_output(Path(), *search).split() if paths else ()
         return tuple(one for commit in commits for one in self._scenarios_at(commit) if one.was)
 
     def _scenarios_at(self, commit: str) -> list[DefinedScenario]:
@@ -215,14 +215,14 @@ class GitScenarios:
         commits = [full_hash(name, self._folder) for name in (commit, other)]
         if not all(commits):
             return None
-        names = git_text(self._folder, "diff", "--name-only", "--no-renames", "--no-relative", "-z", *commits)
+        names = git_output(self._folder, "diff", "--name-only", "--no-renames", "--no-relative", "-z", *commits)
         return tuple(filter(None, names.split("\0")))
 
     def _load_scenario_files(self, commit: str) -> dict[str, ScenarioFile | None]:
         """Load a commit's scenario files, by path relative to the working directory. An invalid file maps to None."""
         from meshkit_chaos.scenario.load import load_scenarios  # noqa: PLC0415  # a gate without git reads no scenarios
 
-        top = Path(git_text(self._folder, "rev-parse", "--show-toplevel"))
+        top = Path(git_output(self._folder, "rev-parse", "--show-toplevel"))
         loaded = {}
         for name in self._candidate_files(commit):
             data, path = run_git(self._folder, "cat-file", "blob", f"{commit}:{name}").stdout, os.path.relpath(top / name)
@@ -235,10 +235,10 @@ class GitScenarios:
 
     def _candidate_files(self, commit: str) -> list[str]:
         """Return the paths at a commit that may be scenario files and that the policy's ``files`` select."""
-        found = git_text(
+        found = git_output(
             self._folder, "grep", "--full-name", "-lzFw", "-e", "objectives", "-e", "scenarios", commit, "--", *_SUFFIXES
         )
-        usual = git_text(self._folder, "ls-tree", "--full-name", "--name-only", "-z", commit, "--", _DEFAULT_NAME)
+        usual = git_output(self._folder, "ls-tree", "--full-name", "--name-only", "-z", commit, "--", _DEFAULT_NAME)
         listed = (*f"{usual}\0{found}".split("\0"), *self._binary_files(commit))
         names = dict.fromkeys(name.removeprefix(f"{commit}:") for name in listed if name)
         patterns = self._policy.files or ("*",)
@@ -250,7 +250,7 @@ class GitScenarios:
     def _binary_files(self, commit: str) -> list[str]:
         """Return the YAML and JSON files that git treats as binary, such as UTF-16, in which it cannot search for words."""
         every, text = (
-            git_text(self._folder, "grep", "--full-name", "-lz", option, "-e", "", commit, "--", *_SUFFIXES).split("\0")
+            git_output(self._folder, "grep", "--full-name", "-lz", option, "-e", "", commit, "--", *_SUFFIXES).split("\0")
             for option in ("--text", "-I")
         )
         return sorted(set(every) - set(text))
@@ -260,8 +260,8 @@ class GitScenarios:
         if not self._commit or not (tip := self._source("").commit):
             return {}
         deleted = ("diff", "--name-only", "--no-renames", "--diff-filter=D", "--no-relative", "-z", self._commit, tip)
-        names = filter(None, git_text(self._folder, *deleted, "--", *_SUFFIXES).split("\0"))
-        top, moved = Path(git_text(self._folder, "rev-parse", "--show-toplevel")), self._moved_since(self._commit)
+        names = filter(None, git_output(self._folder, *deleted, "--", *_SUFFIXES).split("\0"))
+        top, moved = Path(git_output(self._folder, "rev-parse", "--show-toplevel")), self._moved_since(self._commit)
         return {os.path.relpath(top / name): os.path.relpath(top / moved[name]) if name in moved else "" for name in names}
 
     def _moved_since(self, commit: str) -> dict[str, str]:
@@ -270,14 +270,14 @@ class GitScenarios:
         The policy lists the new paths, not those of a release branch.
         """
         renames = ("diff", "--name-status", "--find-renames", "--diff-filter=R", "--no-relative", "-z")
-        words = git_text(self._folder, *renames, commit, self._source("").commit, "--", *_SUFFIXES).split("\0")
+        words = git_output(self._folder, *renames, commit, self._source("").commit, "--", *_SUFFIXES).split("\0")
         return dict(zip(words[1::3], words[2::3], strict=False))
 
 
 def _deleted_files(tips: Sequence[str]) -> list[str]:
     """Return pathspecs for the most recently deleted or moved files that may have been scenario files."""
     search = ("log", "--format=", "--name-only", "-z", "--no-renames", "--no-relative", "--diff-filter=D")
-    names = git_text(Path(), *search, f"--max-count={_MAX_MOVES}", *tips, "--", *_SUFFIXES).split("\0") if tips else ()
+    names = git_output(Path(), *search, f"--max-count={_MAX_MOVES}", *tips, "--", *_SUFFIXES).split("\0") if tips else ()
     return [f":(top,literal){name}" for name in names if name][:_MAX_MOVES]
 
 

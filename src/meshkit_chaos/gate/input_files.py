@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from meshkit_chaos.errors import UsageError
-from meshkit_chaos.input_files import OVERRIDES, read_document, refused
+from meshkit_chaos.input_files import OVERRIDES, build_document_error, read_document
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Sequence
@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from meshkit_chaos.history.repository import History
     from meshkit_chaos.history.sqlite_reader import ReadOnlyHistory
 
-_FIRST_POLICY: Final = '{version: 1, match: commit, requirements: [{id: all, scenarios: ["*"]}]}'
+_MINIMAL_POLICY: Final = '{version: 1, match: commit, requirements: [{id: all, scenarios: ["*"]}]}'
 
 
 _RECENT_COMMITS = 30
@@ -38,24 +38,24 @@ def read_policy(file: Path, ref: str | None) -> Policy:
     from meshkit_chaos.gate.limit_source import find_policy_branch  # noqa: PLC0415  # starts git
     from meshkit_chaos.gate.policy_loader import load_policy  # noqa: PLC0415  # start-up time
 
-    if ref is None and not _is_there(file):
+    if ref is None and not _may_exist(file):
         raise UsageError(
             f"the policy file {file} does not exist",
-            hint=f"pass its path with --policy, or create it; a minimal policy is {_FIRST_POLICY}",
+            hint=f"pass its path with --policy, or create it; a minimal policy is {_MINIMAL_POLICY}",
         )
-    data, commit = _read(file, ref, option="--policy-ref")
+    data, commit = _read_file_at(file, ref, option="--policy-ref")
     if data is None:
         raise UsageError(
             f"{file} does not exist at {ref}", hint="commit the policy to that branch; without a policy, the gate stays closed"
         )
     loaded = load_policy(data, path=str(file))
     if loaded.value is None:
-        raise refused(loaded.problems, {str(file): data})
+        raise build_document_error(loaded.problems, {str(file): data})
     policy = loaded.value.with_location(folder=str(file.parent), own_branch=find_policy_branch(ref, file.parent))
     return structs.replace(policy, path=f"{file} at {commit}") if commit else policy
 
 
-def read_file(file: Path | None, ref: str | None) -> Overrides:
+def read_overrides_at(file: Path | None, ref: str | None) -> Overrides:
     """Load the overrides from the working tree, or from a git ``ref`` if one is given.
 
     If ``file`` is None and the default file does not exist, there are no overrides. Raises the same errors as ``read_policy``.
@@ -65,22 +65,22 @@ def read_file(file: Path | None, ref: str | None) -> Overrides:
     from meshkit_chaos.gate.overrides import Overrides  # noqa: PLC0415  # start-up time
     from meshkit_chaos.gate.policy_loader import parse_overrides  # noqa: PLC0415  # start-up time
 
-    place = file or Path(OVERRIDES)
-    if file is None and ref is None and not place.is_file():
+    path = file or Path(OVERRIDES)
+    if file is None and ref is None and not path.is_file():
         return Overrides()
-    data, commit = _read(place, ref, option="--overrides-ref")
+    data, commit = _read_file_at(path, ref, option="--overrides-ref")
     if data is None:
         if file is None:
             return Overrides(commit=commit, protected=True)  # deleted overrides count as renewals
-        raise UsageError(f"{place} does not exist at {ref}", hint="check the path")
-    loaded = parse_overrides(data, path=str(place))
+        raise UsageError(f"{path} does not exist at {ref}", hint="check the path")
+    loaded = parse_overrides(data, path=str(path))
     if loaded.value is None:
-        raise refused(loaded.problems, {str(place): data})
+        raise build_document_error(loaded.problems, {str(path): data})
     return structs.replace(loaded.value, commit=commit, protected=ref is not None)
 
 
-def judged_file(
-    file: Overrides, place: Path, ref: str, policy: Policy, past: Sequence[Sequence[OverridesSnapshot]]
+def with_review_status(
+    overrides: Overrides, path: Path, ref: str, policy: Policy, past: Sequence[Sequence[OverridesSnapshot]]
 ) -> Overrides:
     """Return the overrides with their branch, review status, revocations and renewal counts filled in from git.
 
@@ -91,22 +91,28 @@ def judged_file(
     from meshkit_chaos.gate.policy_loader import parse_overrides  # noqa: PLC0415  # start-up time
     from meshkit_chaos.gate.protected_branches import locate_commit, may_miss_revocations  # noqa: PLC0415  # starts git
 
-    found = locate_commit(ref, file.commit, place, policy=policy)
-    if not file.entries:
-        return structs.replace(counted(file, place, (file.commit,), past, policy.reviews), branch=found.branch)
-    beneath = _read(place, found.beneath, option="--overrides-ref")[0] if found.beneath else None
-    standing = parse_overrides(beneath, path=str(place)).value if beneath is not None else None
+    location = locate_commit(ref, overrides.commit, path, policy=policy)
+    if not overrides.entries:
+        return structs.replace(
+            with_renewal_counts(overrides, path, (overrides.commit,), past, policy.reviews), branch=location.branch
+        )
+    reviewed_data = _read_file_at(path, location.beneath, option="--overrides-ref")[0] if location.beneath else None
+    reviewed = parse_overrides(reviewed_data, path=str(path)).value if reviewed_data is not None else None
     return structs.replace(
-        counted(file, place, (file.commit,), past, policy.reviews),
-        revoked=_revoked_elsewhere(file, place, policy) | file.revoked,
-        partial_clone=may_miss_revocations(place.parent, policy),
-        branch=found.branch,
-        instead="" if found.beneath else found.instead,
-        reviewed=frozenset(one.digest for one in standing.entries) if standing else frozenset() if found.beneath else None,
+        with_renewal_counts(overrides, path, (overrides.commit,), past, policy.reviews),
+        revoked=_find_revocations_elsewhere(overrides, path, policy) | overrides.revoked,
+        partial_clone=may_miss_revocations(path.parent, policy),
+        branch=location.branch,
+        instead="" if location.beneath else location.instead,
+        reviewed=frozenset(entry.digest for entry in reviewed.entries)
+        if reviewed
+        else frozenset()
+        if location.beneath
+        else None,
     )
 
 
-def _revoked_elsewhere(file: Overrides, place: Path, policy: Policy) -> dict[str, str]:
+def _find_revocations_elsewhere(overrides: Overrides, path: Path, policy: Policy) -> dict[str, str]:
     """Return the revocations of these overrides on any reviewed branch, by override id.
 
     Such a revocation ends an override, whichever branch or older commit the override is read from.
@@ -114,17 +120,17 @@ def _revoked_elsewhere(file: Overrides, place: Path, policy: Policy) -> dict[str
     from meshkit_chaos.gate.policy_loader import parse_overrides  # noqa: PLC0415  # start-up time
     from meshkit_chaos.gate.protected_branches import versions_with_revocations  # noqa: PLC0415  # starts git
 
-    others = filter(None, (parse_overrides(data, path=str(place)).value for data in versions_with_revocations(place, policy)))
-    ended = {one.digest: other.revoked[one.id] for other in others for one in other.entries if one.id in other.revoked}
-    return {one.id: ended[one.digest] for one in file.entries if one.digest in ended}
+    others = filter(None, (parse_overrides(data, path=str(path)).value for data in versions_with_revocations(path, policy)))
+    ended = {entry.digest: other.revoked[entry.id] for other in others for entry in other.entries if entry.id in other.revoked}
+    return {entry.id: ended[entry.digest] for entry in overrides.entries if entry.digest in ended}
 
 
-def counted(
-    file: Overrides,
-    place: Path,
+def with_renewal_counts(
+    overrides: Overrides,
+    path: Path,
     commits: Iterable[str],
     past: Sequence[Sequence[OverridesSnapshot]],
-    protects: Callable[[str], bool],
+    is_protected: Callable[[str], bool],
 ) -> Overrides:
     """Return the overrides with the number of times that each was renewed.
 
@@ -134,14 +140,14 @@ def counted(
     from meshkit_chaos.gate.policy_loader import parse_overrides  # noqa: PLC0415  # start-up time
     from meshkit_chaos.gate.protected_branches import earlier_versions  # noqa: PLC0415  # starts git
 
-    pasts = []
+    histories = []
     for commit in commits:
-        found = (parse_overrides(data, path=str(place)).value for data in earlier_versions(commit, place))
-        pasts.append([snapshot_overrides(one) for one in found if one is not None])
-    return with_renewals(file, *pasts, used=past, protects=protects)
+        found = (parse_overrides(data, path=str(path)).value for data in earlier_versions(commit, path))
+        histories.append([snapshot_overrides(version) for version in found if version is not None])
+    return with_renewals(overrides, *histories, used=past, protects=is_protected)
 
 
-def forms(
+def build_scenario_sources(
     history: History | ReadOnlyHistory, policy: Policy | None, ref: str | None, *, commit: str = "", stated: str = ""
 ) -> ScenarioSources:
     """Return the lookups for scenario definitions, both as they were run and as they are in git.
@@ -161,28 +167,28 @@ def forms(
     if ref and stated and not commit:
         tested = dict.fromkeys(invocation.subject.get("commit", "") for invocation in history.invocations())
         unfetched = unfetched_commit(stated, ref, Path(policy.folder), tested=list(tested)[:_RECENT_COMMITS])
-    there = GitScenarios(policy, ref or commit, commit=commit, unfetched=unfetched)
+    in_git = GitScenarios(policy, ref or commit, commit=commit, unfetched=unfetched)
     of_build = ScenarioSources(
         as_run,
-        files=lambda _: there.files(""),
-        in_build=there.build_has_file,
-        changed_files=there.changed_files,
-        own_environment=there.own_environment,
-        versions=there.environment_versions,
-        with_env_option=there.with_env_option,
+        files=lambda _: in_git.files(""),
+        in_build=in_git.build_has_file,
+        changed_files=in_git.changed_files,
+        own_environment=in_git.own_environment,
+        versions=in_git.environment_versions,
+        with_env_option=in_git.with_env_option,
     )
     if ref is None:
         return of_build
     return replace(
         of_build,
-        committed=there.find_committed,
-        holds=there.branch_has_scenario,
-        files=there.files,
-        later_labels=there.later_labels,
+        committed=in_git.find_committed,
+        holds=in_git.branch_has_scenario,
+        files=in_git.files,
+        later_labels=in_git.later_labels,
     )
 
 
-def decision_in(file: Path) -> Decision:
+def read_decision_file(file: Path) -> Decision:
     """Read a gate decision from a JSON file, or the newest one from a gate log. Raises UsageError."""
     import msgspec  # noqa: PLC0415  # start-up time
 
@@ -199,18 +205,18 @@ def decision_in(file: Path) -> Decision:
         return decode(data, Decision)
     except (msgspec.MsgspecError, UnicodeDecodeError):
         chain = verify_log(data)
-    made = [entry for entry in chain.entries if entry.kind == "decision"]
-    if not made or chain.problems:
+    decisions = [entry for entry in chain.entries if entry.kind == "decision"]
+    if not decisions or chain.problems:
         raise UsageError(f"{file} contains no decision: {'; '.join(chain.problems[:2]) or 'none was logged'}", hint=hint)
     try:
-        found = convert(made[-1].body, Decision)
+        found = convert(decisions[-1].body, Decision)
     except msgspec.MsgspecError as error:
         raise UsageError(f"{file}: its last decision cannot be read: {error}", hint=hint) from error
     assert isinstance(found, Decision)
     return found
 
 
-def _is_there(file: Path) -> bool:
+def _may_exist(file: Path) -> bool:
     """Return whether a file exists. An inaccessible path counts as existing, so that reading it reports the error."""
     try:
         return file.exists()
@@ -218,7 +224,7 @@ def _is_there(file: Path) -> bool:
         return True
 
 
-def _read(file: Path, ref: str | None, *, option: str) -> tuple[bytes | None, str]:
+def _read_file_at(file: Path, ref: str | None, *, option: str) -> tuple[bytes | None, str]:
     """Return a file's content and commit at a git ``ref``, or its content in the working tree if ``ref`` is None.
 
     The content is None if the file does not exist at the ref. ``option`` names the command-line option for error messages.

@@ -18,7 +18,7 @@ from meshkit_chaos.gate.git_commits import commit_date, full_hash, is_shallow
 from meshkit_chaos.gate.policy import DEFAULT_PROTECTED_BRANCHES, Policy
 from meshkit_chaos.gate.release_candidate import Subject
 from meshkit_chaos.gate.scenario_files import UnknownLimits
-from meshkit_chaos.git import git_text
+from meshkit_chaos.git import git_output
 
 _FULL_HASH: Final = re.compile(r"[0-9a-fA-F]{40}|[0-9a-fA-F]{64}")
 _SHALLOW_CLONE: Final = UnknownLimits(
@@ -74,7 +74,7 @@ def find_limit_source(policy: Policy, policy_ref: str, *, branch: str, commit: s
         f"{branch} forked from that commit or last merged it, and cannot change the limits unless the policy lists it in "
         "`branches`"
     )
-    base = git_text(folder, "merge-base", commit, tip) if commit else ""
+    base = git_output(folder, "merge-base", commit, tip) if commit else ""
     return LimitSource(
         ref=trunk.ref, commit=fork, why=why, additions=commit or tip, base="" if base == commit else base, unlisted=branch
     )
@@ -85,7 +85,7 @@ def _reviewed_tip_source(ref: str, tip: str, commit: str, folder: Path) -> Limit
 
     A build that is not merged into that branch must also pass the scenarios that it added.
     """
-    fork = git_text(folder, "merge-base", tip, commit) if commit else ""
+    fork = git_output(folder, "merge-base", tip, commit) if commit else ""
     return LimitSource(ref=ref, commit=tip, additions="" if fork == commit else commit, fork=fork)
 
 
@@ -119,7 +119,7 @@ def unfetched_commit(stated: str, policy_ref: str, folder: Path, *, tested: Iter
     """
     place = _branch_ref_prefix(policy_ref, folder)
     remote = place.split("/")[2] if place.startswith("refs/remotes/") else "origin"
-    refspecs = git_text(folder, "config", "--get-all", f"remote.{remote}.fetch").split()
+    refspecs = git_output(folder, "config", "--get-all", f"remote.{remote}.fetch").split()
     if not re.fullmatch(r"[0-9a-fA-F]{7,64}", stated.strip()) or not refspecs:
         return None
     shallow = is_shallow(folder)
@@ -145,7 +145,7 @@ def locate_in_branches(subject: Subject, policy: Policy, policy_ref: str) -> Sub
     A hotfix belongs to its release branch, whatever branch its runs name.
     """
     folder, commit = Path(policy.folder), next(iter(subject.aliases), "")
-    fork = git_text(folder, "merge-base", "--end-of-options", policy_ref, commit) if commit else ""
+    fork = git_output(folder, "merge-base", "--end-of-options", policy_ref, commit) if commit else ""
     if not fork:
         return subject
     if fork == commit:
@@ -166,7 +166,7 @@ def _locate_merged_commit(subject: Subject, policy: Policy, policy_ref: str, com
     def filter_origin_branches(names: Iterable[str]) -> tuple[str, ...]:
         """Keep the branches on which, or on top of which, the commit was made."""
         tips = {name: _resolve_sibling_branch(policy_ref, name, folder)[1] for name in names}
-        shared = {name: git_text(folder, "merge-base", commit, tip) for name, tip in tips.items()}
+        shared = {name: git_output(folder, "merge-base", commit, tip) for name, tip in tips.items()}
         return tuple(name for name, base in shared.items() if _fork_point(tips[name], base, folder) == base)
 
     releases: tuple[str, ...] = ()
@@ -180,7 +180,7 @@ def _locate_merged_commit(subject: Subject, policy: Policy, policy_ref: str, com
 def _release_branches(policy: Policy, policy_ref: str, commit: str, folder: Path) -> tuple[str, ...]:
     """Return the release branches that contain a commit, reviewed ones first."""
     prefix = _branch_ref_prefix(policy_ref, folder)
-    refs = git_text(folder, "for-each-ref", "--format=%(refname)", "--contains", commit, prefix).splitlines()
+    refs = git_output(folder, "for-each-ref", "--format=%(refname)", "--contains", commit, prefix).splitlines()
     names = (ref.removeprefix(prefix) for ref in refs)
     releases = [name for name in names if policy.protects(name) and name not in policy.default_branches]
     return tuple(sorted(releases, key=lambda name: not policy.reviews(name)))
@@ -190,7 +190,7 @@ def _find_hotfix_bases(policy: Policy, policy_ref: str, commit: str, fork: str, 
     """Return the release branches on which an unmerged hotfix was made: those that share the most history with it."""
     bases = {}
     for name in _release_branches(policy, policy_ref, fork, folder):
-        if (base := git_text(folder, "merge-base", commit, _resolve_sibling_branch(policy_ref, name, folder)[1])) != fork:
+        if (base := git_output(folder, "merge-base", commit, _resolve_sibling_branch(policy_ref, name, folder)[1])) != fork:
             bases[name] = base
     older = {one for one in bases.values() for other in bases.values() if one != other and _is_ancestor(one, other, folder)}
     return tuple(name for name, base in bases.items() if base not in older)
@@ -198,13 +198,13 @@ def _find_hotfix_bases(policy: Policy, policy_ref: str, commit: str, fork: str, 
 
 def _is_based_on(commit: str, tip: str, fork: str, folder: Path) -> bool:
     """Return whether a commit contains commits of a release branch, and no newer trunk commit than that branch has."""
-    return bool(fork) and _is_ancestor(fork, tip, folder) and git_text(folder, "merge-base", commit, tip) != fork
+    return bool(fork) and _is_ancestor(fork, tip, folder) and git_output(folder, "merge-base", commit, tip) != fork
 
 
 def find_policy_branch(policy_ref: str | None, folder: Path) -> str:
     """Return the remote branch that the policy is read from, or else the remote's default branch. Empty if unknown."""
     for ref in filter(None, (policy_ref, "refs/remotes/origin/HEAD")):
-        name = git_text(folder, "rev-parse", "--verify", "--quiet", "--symbolic-full-name", "--end-of-options", ref)
+        name = git_output(folder, "rev-parse", "--verify", "--quiet", "--symbolic-full-name", "--end-of-options", ref)
         if name.startswith("refs/remotes/"):
             return name.split("/", 3)[3]
     return ""
@@ -218,7 +218,7 @@ def _resolve_sibling_branch(policy_ref: str, branch: str, folder: Path) -> tuple
 
 def _branch_ref_prefix(policy_ref: str, folder: Path) -> str:
     """Return the prefix of the branch refs next to the policy's ref, such as ``refs/remotes/origin/``."""
-    full = git_text(folder, "rev-parse", "--verify", "--quiet", "--symbolic-full-name", "--end-of-options", policy_ref)
+    full = git_output(folder, "rev-parse", "--verify", "--quiet", "--symbolic-full-name", "--end-of-options", policy_ref)
     if full.startswith("refs/heads/"):
         return "refs/heads/"
     return f"refs/remotes/{full.split('/')[2] if full.startswith('refs/remotes/') else 'origin'}/"
@@ -229,9 +229,9 @@ def _fork_point(trunk: str, commit: str, folder: Path) -> str:
 
     The merge base will not do: after a merge back into the trunk, it is the build's own commit.
     """
-    since = git_text(folder, "rev-list", "--first-parent", trunk, f"^{commit}").split()
-    return full_hash(f"{since[-1]}^", folder) if since else git_text(folder, "merge-base", trunk, commit)
+    since = git_output(folder, "rev-list", "--first-parent", trunk, f"^{commit}").split()
+    return full_hash(f"{since[-1]}^", folder) if since else git_output(folder, "merge-base", trunk, commit)
 
 
 def _is_ancestor(commit: str, tip: str, folder: Path) -> bool:
-    return git_text(folder, "merge-base", commit, tip) == commit
+    return git_output(folder, "merge-base", commit, tip) == commit

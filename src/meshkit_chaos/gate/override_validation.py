@@ -11,7 +11,7 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 
 from msgspec import Struct
 
-from meshkit_chaos.clock import iso
+from meshkit_chaos.clock import format_iso
 from meshkit_chaos.gate.decision import RejectionCode
 from meshkit_chaos.gate.override_renewals import SECOND_APPROVER_FROM
 from meshkit_chaos.gate.overrides import Override, Overrides, SignatureCheck, has_second_approver, is_same_person, is_too_broad
@@ -91,9 +91,9 @@ def _check_applicability(
 ) -> OverrideRejection | None:
     """Reject an override that is not valid at this time, is for another build, or has a bad signature."""
     if entry.created > now:
-        return OverrideRejection("not-yet", f"it was created at {iso(entry.created)}, which is in the future")
+        return OverrideRejection("not-yet", f"it was created at {format_iso(entry.created)}, which is in the future")
     if entry.expires <= now:
-        return OverrideRejection("expired", f"it expired at {iso(entry.expires)}")
+        return OverrideRejection("expired", f"it expired at {format_iso(entry.expires)}")
     if not subject.matches_labels(entry.subject):
         but_for_cluster = subject.matches_labels({key: value for key, value in entry.subject.items() if key != "cluster"})
         hint = "; remove `cluster` to apply the override to the whole release" if but_for_cluster else ""

@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING, Any
 
 from meshkit_chaos.errors import ChaosError, UsageError
 from meshkit_chaos.gate.overrides import Override, Overrides
-from meshkit_chaos.input_files import POLICY, read_document, refused
+from meshkit_chaos.input_files import POLICY, build_document_error, read_document
 from meshkit_chaos.json_codec import to_plain_data
 from meshkit_chaos.logs import logger
 from meshkit_chaos.text_files import as_utf8
@@ -27,32 +27,34 @@ if TYPE_CHECKING:
     from meshkit_chaos.gate.overrides import Override, Overrides
 
 
-def append(file: Path, *entries: dict[str, Any], look: Callable[[Overrides], None] | None = None) -> tuple[Override, ...]:
+def append_overrides(
+    file: Path, *entries: dict[str, Any], check: Callable[[Overrides], None] | None = None
+) -> tuple[Override, ...]:
     """Append entries to the overrides file if it stays valid, and return them as parsed.
 
     ``check`` is called with the resulting overrides after each entry, and can raise an error to prevent the write. Raises
     DocumentError and UsageError.
     """
-    return _written(file, entries, "overrides", look).entries[-len(entries) :]
+    return _append_entries(file, entries, "overrides", check).entries[-len(entries) :]
 
 
-def revoke(file: Path, entry: dict[str, Any]) -> None:
+def append_revocation(file: Path, entry: dict[str, Any]) -> None:
     """Append an entry that revokes an override to the overrides file. Raises DocumentError and UsageError."""
-    _written(file, [entry], "revoked")
+    _append_entries(file, [entry], "revoked")
 
 
-def _written(
-    file: Path, entries: Sequence[dict[str, Any]], key: str, look: Callable[[Overrides], None] | None = None
+def _append_entries(
+    file: Path, entries: Sequence[dict[str, Any]], key: str, check: Callable[[Overrides], None] | None = None
 ) -> Overrides:
     """Append entries to the list ``key`` of the overrides file under a lock, and return the resulting overrides."""
     try:
-        with _alone(file.parent) as folder:
-            text = _text(file) if file.exists() else "version: 1\noverrides: []\n"
+        with _lock_directory(file.parent) as folder:
+            text = _read_text_strictly(file) if file.exists() else "version: 1\noverrides: []\n"
             for entry in entries:
-                text, added = _with(file, text, entry, key)
-                if look is not None:
-                    look(added)
-            _replace(file, text, folder)
+                text, added = _insert_entry(file, text, entry, key)
+                if check is not None:
+                    check(added)
+            _replace_atomically(file, text, folder)
     except OSError as error:
         raise UsageError(
             f"{file} cannot be written: {error.strerror}", hint="choose a file in a directory that you can write to"
@@ -61,7 +63,7 @@ def _written(
 
 
 @contextmanager
-def _alone(folder: Path) -> Iterator[int]:
+def _lock_directory(folder: Path) -> Iterator[int]:
     """Hold an exclusive lock on a directory, and provide its file descriptor.
 
     The overrides file itself cannot be locked, because it is replaced.
@@ -74,7 +76,7 @@ def _alone(folder: Path) -> Iterator[int]:
         os.close(descriptor)
 
 
-def _with(file: Path, before: str, entry: dict[str, Any], key: str) -> tuple[str, Overrides]:
+def _insert_entry(file: Path, original: str, entry: dict[str, Any], key: str) -> tuple[str, Overrides]:
     """Add an entry to the list ``key`` in the overrides file's text, and return the new text and its overrides.
 
     Raises DocumentError if either text is invalid, and UsageError if the entry cannot be inserted.
@@ -82,23 +84,23 @@ def _with(file: Path, before: str, entry: dict[str, Any], key: str) -> tuple[str
     from meshkit_chaos.config.yaml_insertion import append_under_key  # noqa: PLC0415  # start-up time
     from meshkit_chaos.gate.policy_loader import load_overrides  # noqa: PLC0415  # start-up time
 
-    standing = load_overrides(before.encode(), path=str(file))
-    if standing.value is None:
-        raise refused(standing.errors, {str(file): before.encode()})
+    existing = load_overrides(original.encode(), path=str(file))
+    if existing.value is None:
+        raise build_document_error(existing.errors, {str(file): original.encode()})
     try:
-        if key == "revoked" and key not in _keys(before):
-            before = f"{before.rstrip()}\nrevoked: []\n"
-        text = append_under_key(before, key, _block(entry))
+        if key == "revoked" and key not in _top_level_keys(original):
+            original = f"{original.rstrip()}\nrevoked: []\n"
+        text = append_under_key(original, key, _format_list_item(entry))
     except ValueError as error:
-        hint = f"nothing was written; add this to `{key}` by hand:\n{_block(entry)}"
+        hint = f"nothing was written; add this to `{key}` by hand:\n{_format_list_item(entry)}"
         raise UsageError(f"{file}: {error}", hint=hint.rstrip()) from None
     loaded = load_overrides(text.encode(), path=str(file))
     if loaded.value is None:
-        raise refused(loaded.errors, {str(file): text.encode()})
+        raise build_document_error(loaded.errors, {str(file): text.encode()})
     return text, loaded.value
 
 
-def _keys(text: str) -> frozenset[str]:
+def _top_level_keys(text: str) -> frozenset[str]:
     """Return the top-level keys of a YAML text."""
     from meshkit_chaos.config.yaml_nodes import parse_yaml  # noqa: PLC0415  # start-up time
 
@@ -106,7 +108,7 @@ def _keys(text: str) -> frozenset[str]:
     return frozenset(root.data) if root is not None and isinstance(root.data, dict) else frozenset()
 
 
-def _text(file: Path) -> str:
+def _read_text_strictly(file: Path) -> str:
     """Read a file as text, raising UsageError for invalid bytes so that rewriting it cannot corrupt other entries."""
     try:
         return as_utf8(read_document(file)).decode("utf-8")
@@ -117,38 +119,40 @@ def _text(file: Path) -> str:
         ) from error
 
 
-def _replace(file: Path, text: str, folder: int) -> None:
+def _replace_atomically(file: Path, text: str, directory_fd: int) -> None:
     """Replace a file's content atomically and sync it to disk, keeping its permissions."""
     file = file.resolve()  # keep a symbolic link intact
-    fresh = file.with_name(f".{file.name}.new")
-    with fresh.open("w", encoding="utf-8", newline="") as written:
-        written.write(text)
-        written.flush()
-        os.fsync(written.fileno())
+    temporary = file.with_name(f".{file.name}.new")
+    with temporary.open("w", encoding="utf-8", newline="") as stream:
+        stream.write(text)
+        stream.flush()
+        os.fsync(stream.fileno())
     if file.exists():
-        shutil.copymode(file, fresh)
-    fresh.replace(file)
-    os.fsync(folder)
+        shutil.copymode(file, temporary)
+    temporary.replace(file)
+    os.fsync(directory_fd)
 
 
-def _block(entry: dict[str, Any]) -> str:
+def _format_list_item(entry: dict[str, Any]) -> str:
     """Format an entry as an item of a YAML block list. Values are written as JSON, so they cannot inject YAML."""
     lines = [f"{key}: {json.dumps(value, ensure_ascii=False)}" for key, value in entry.items()]
     return "- " + "\n  ".join(lines) + "\n"
 
 
-def require_second_approver(file: Overrides, place: Path, log: Path | None) -> None:
+def require_second_approver(overrides: Overrides, path: Path, log: Path | None) -> None:
     """Raise UsageError if the newest override was renewed so often that it needs a second approver, and has none.
 
     The gate also counts deleted overrides, and would reject this one after it is merged.
     """
     from meshkit_chaos.gate.audit_log import GateLog, verify_log  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.gate.input_files import counted  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.gate.input_files import with_renewal_counts  # noqa: PLC0415  # start-up time
     from meshkit_chaos.gate.override_renewals import SECOND_APPROVER_FROM, snapshots_from_log  # noqa: PLC0415  # start-up time
     from meshkit_chaos.gate.overrides import has_second_approver  # noqa: PLC0415  # start-up time
 
     entries = verify_log(GateLog(log).read()).entries if log is not None and log.exists() else ()
-    newest = counted(file, place, ("HEAD", "refs/remotes/origin/HEAD"), [snapshots_from_log(entries)], _protects()).entries[-1]
+    newest = with_renewal_counts(
+        overrides, path, ("HEAD", "refs/remotes/origin/HEAD"), [snapshots_from_log(entries)], _protected_branch_predicate()
+    ).entries[-1]
     if newest.renewal >= SECOND_APPROVER_FROM and not has_second_approver(newest):
         raise UsageError(
             f"this is renewal {newest.renewal} of the override for {newest.scenario}, {newest.objective} (deleted overrides "
@@ -158,7 +162,7 @@ def require_second_approver(file: Overrides, place: Path, log: Path | None) -> N
         )
 
 
-def _protects() -> Callable[[str], bool]:
+def _protected_branch_predicate() -> Callable[[str], bool]:
     """Return the test for protected branches from the local policy file, or the default test if it is unreadable."""
     from meshkit_chaos.gate.input_files import read_policy  # noqa: PLC0415  # start-up time
     from meshkit_chaos.gate.policy import is_protected_branch  # noqa: PLC0415  # start-up time
@@ -176,7 +180,7 @@ def read_overrides_file(file: Path) -> Overrides:
     data = read_document(file)
     loaded = parse_overrides(data, path=str(file))
     if loaded.value is None:
-        raise refused(loaded.problems, {str(file): data})
+        raise build_document_error(loaded.problems, {str(file): data})
     return loaded.value
 
 
@@ -187,5 +191,5 @@ def log_override(entry: Override, log: Path | None, now: int) -> None:
     from meshkit_chaos.gate.audit_log import GateLog  # noqa: PLC0415  # start-up time
 
     body = {"sentence": f"{entry.id}: {entry.scenario}, {entry.objective} {entry.accept}, by {entry.approver}"}
-    sealed = GateLog(log).append("override", {**body, "override": to_plain_data(entry)}, at=now)
-    logger.info(f"log head {sealed.hash}")
+    logged = GateLog(log).append("override", {**body, "override": to_plain_data(entry)}, at=now)
+    logger.info(f"log head {logged.hash}")

@@ -11,7 +11,7 @@ from dataclasses import dataclass, field, replace
 
 from msgspec import structs
 
-from meshkit_chaos.clock import minute
+from meshkit_chaos.clock import format_utc_minute
 from meshkit_chaos.gate.decision import (
     BLOCKED,
     FAILURE_CODES,
@@ -324,7 +324,7 @@ def _missing_nightly_item(policy: Policy, nightly: Nightly, evidence: Evidence) 
     when = (
         "the schedule has no past date"
         if evidence.nightly_expected is None
-        else f"it was due at {minute(evidence.nightly_expected)}"
+        else f"it was due at {format_utc_minute(evidence.nightly_expected)}"
     )
     where = f" in {format_list(evidence.nightly_silent)}" if evidence.nightly_silent else ""
     sentence = f"the nightly run is missing{where}: {when}, and none has reported since"

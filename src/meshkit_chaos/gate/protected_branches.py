@@ -9,7 +9,7 @@ from typing import Final
 from msgspec import Struct
 
 from meshkit_chaos.gate.policy import Policy
-from meshkit_chaos.git import git_text, run_git
+from meshkit_chaos.git import git_output, run_git
 
 _MAX_VERSIONS: Final = 200
 """The number of a file's newest versions that are read."""
@@ -36,11 +36,11 @@ def locate_commit(ref: str, commit: str, file: Path, *, policy: Policy) -> Commi
     An override raises a limit, so a branch that is only named like a release branch cannot grant one.
     """
     protects = policy.allows_overrides_from
-    named = git_text(file.parent, "rev-parse", "--symbolic-full-name", ref)
+    named = git_output(file.parent, "rev-parse", "--symbolic-full-name", ref)
     if named.startswith((_HEADS, _REMOTES)):
         name = _branch_name(named)
         return CommitLocation(branch=name) if protects(name) else CommitLocation(instead=f"the branch {name}")
-    containing = git_text(file.parent, "for-each-ref", "--format=%(refname)", "--contains", commit, _HEADS, _REMOTES)
+    containing = git_output(file.parent, "for-each-ref", "--format=%(refname)", "--contains", commit, _HEADS, _REMOTES)
     names = [_branch_name(one) for one in containing.splitlines()]
     if found := next((name for name in names if protects(name)), ""):
         return CommitLocation(branch=found)
@@ -55,19 +55,19 @@ def _branch_name(ref: str) -> str:
 
 def _protected_tips_below(commit: str, file: Path, protects: Callable[[str], bool]) -> Iterator[str]:
     """Yield the tips of protected branches that a commit builds on and differs from only in ``file``."""
-    tips = git_text(file.parent, "for-each-ref", "--format=%(objectname) %(refname)", _HEADS, _REMOTES)
+    tips = git_output(file.parent, "for-each-ref", "--format=%(objectname) %(refname)", _HEADS, _REMOTES)
     for line in tips.splitlines():
         tip, _, ref = line.partition(" ")
-        if protects(_branch_name(ref)) and git_text(file.parent, "merge-base", tip, commit) == tip:
-            changed = git_text(file.parent, "diff", "--name-only", "--relative", tip, commit).splitlines()
-            whole = git_text(file.parent, "diff", "--name-only", tip, commit).splitlines()
+        if protects(_branch_name(ref)) and git_output(file.parent, "merge-base", tip, commit) == tip:
+            changed = git_output(file.parent, "diff", "--name-only", "--relative", tip, commit).splitlines()
+            whole = git_output(file.parent, "diff", "--name-only", tip, commit).splitlines()
             if changed == [file.name] and len(whole) == 1:
                 yield tip
 
 
 def may_miss_revocations(folder: Path, policy: Policy) -> bool:
     """Return whether the clone fetches only some of the policy's branches, as with ``--single-branch``."""
-    fetched = git_text(folder, "config", "--get-all", "remote.origin.fetch").split()
+    fetched = git_output(folder, "config", "--get-all", "remote.origin.fetch").split()
     sources = {one.lstrip("+").partition(":")[0].removeprefix(_HEADS) for one in fetched}
     others = set(policy.branches).difference(policy.default_branches, sources)
     return bool(fetched and others) and sources.isdisjoint(("*", "refs/*"))
@@ -75,22 +75,22 @@ def may_miss_revocations(folder: Path, policy: Policy) -> bool:
 
 def versions_with_revocations(file: Path, policy: Policy) -> Iterator[bytes]:
     """Yield each version of the overrides file that may hold a revocation, from reviewed branches and their history."""
-    listed = git_text(file.parent, "for-each-ref", "--format=%(objectname) %(refname)", _HEADS, _REMOTES).splitlines()
+    listed = git_output(file.parent, "for-each-ref", "--format=%(objectname) %(refname)", _HEADS, _REMOTES).splitlines()
     tips = dict.fromkeys(tip for tip, ref in map(str.split, listed) if policy.reviews(_branch_name(ref)))
     if not tips:
         return
     path = f":(literal){file.name}"
-    past = git_text(
+    past = git_output(
         file.parent, "log", "--first-parent", f"--max-count={_MAX_VERSIONS}", "--format=%H", *tips, "--", path
     ).split()
-    found = git_text(file.parent, "grep", "-lzFw", "-e", "revoked", *dict.fromkeys((*tips, *past)), "--", path)
+    found = git_output(file.parent, "grep", "-lzFw", "-e", "revoked", *dict.fromkeys((*tips, *past)), "--", path)
     for commit in (name.partition(":")[0] for name in found.split("\0") if name):
         yield run_git(file.parent, "cat-file", "blob", f"{commit}:./{file.name}").stdout
 
 
 def earlier_versions(commit: str, file: Path) -> Iterator[bytes]:
     """Yield a file's content at each change up to a commit, oldest first. A shallow clone gives fewer versions."""
-    listed = git_text(
+    listed = git_output(
         file.parent, "log", "--full-history", f"--max-count={_MAX_VERSIONS}", "--format=%H", commit, "--", file.name
     )
     for revision in reversed(listed.splitlines()):

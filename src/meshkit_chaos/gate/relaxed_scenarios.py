@@ -12,7 +12,7 @@ from itertools import chain
 
 from msgspec import Struct, structs
 
-from meshkit_chaos.clock import minute
+from meshkit_chaos.clock import format_utc_minute
 from meshkit_chaos.gate.evidence import MAX_EARLIER_RESULTS, Evidence
 from meshkit_chaos.gate.fix_confirmation import results_with_offsets
 from meshkit_chaos.gate.policy import Policy
@@ -415,7 +415,7 @@ class _StrictnessChecker:
             query = ResultQuery(scenarios=(scenario,), subject={"branch": branch}, newest=MAX_EARLIER_RESULTS, invalidated=True)
             found = [result for result in self.reader.results(query) if result.runs]
             if found:
-                yield found[0], f"on {branch}, as of {minute(found[0].at)}"
+                yield found[0], f"on {branch}, as of {format_utc_minute(found[0].at)}"
                 return
         before = self.reader.results(
             ResultQuery(scenarios=(scenario,), before=newest.at, newest=2 * MAX_EARLIER_RESULTS, invalidated=True)

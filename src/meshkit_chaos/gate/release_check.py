@@ -12,7 +12,7 @@ from msgspec import Struct, structs
 from meshkit_chaos.campaign.ci_run import ci_run_url
 from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.errors import ChaosError, UsageError
-from meshkit_chaos.gate.input_files import forms, judged_file, read_file
+from meshkit_chaos.gate.input_files import build_scenario_sources, read_overrides_at, with_review_status
 from meshkit_chaos.gate.renamed_repository import reject_renamed_repository
 from meshkit_chaos.history.project_history import read_history
 from meshkit_chaos.input_files import OVERRIDES
@@ -30,7 +30,7 @@ if TYPE_CHECKING:
     from meshkit_chaos.history.repository import History
     from meshkit_chaos.history.sqlite_reader import ReadOnlyHistory
 
-_OF_THE_TREE: Final = (
+_WORKING_TREE_NOTE: Final = (
     "the policy was read from the working tree; pass --policy-ref so that a commit cannot change its own policy"
 )
 
@@ -47,9 +47,9 @@ class Gate(Struct, frozen=True, kw_only=True):
     signers: Path | None = None
     log: Path | None = None
 
-    def file(self) -> Overrides:
+    def load_overrides_file(self) -> Overrides:
         """Read the overrides file. Raises UsageError, and DocumentError with all problems."""
-        return read_file(self.overrides, self.overrides_ref)
+        return read_overrides_at(self.overrides, self.overrides_ref)
 
     def decide(
         self,
@@ -73,31 +73,35 @@ class Gate(Struct, frozen=True, kw_only=True):
         from meshkit_chaos.gate.override_signatures import check_signatures  # noqa: PLC0415  # start-up time
         from meshkit_chaos.gate.stale_index import apply_unindexed_files, find_unindexed_files  # noqa: PLC0415  # start-up time
 
-        log, missing = self._logged(), find_unindexed_files(history, history.store)
+        log, missing = self._verify_log(), find_unindexed_files(history, history.store)
         checked = check_signatures(file.entries, self.signers) if self.signers else ()
-        overrides = self._judged(file, policy, log, None if missing.unlisted else history.store)
+        overrides = self._with_override_history(file, policy, log, None if missing.unlisted else history.store)
 
-        def decided(stated: Subject) -> Decision:
+        def decide_for(build: Subject) -> Decision:
             """Return the gate's decision for one build, after resolving its commit with git."""
-            known = with_git_details(stated, Path())
+            known = with_git_details(build, Path())
             known = locate_in_branches(known, policy, self.policy_ref) if self.policy_ref else known
-            scenarios = forms(history, policy, self.policy_ref, commit=next(iter(known.aliases), ""), stated=known.commit)
+            scenarios = build_scenario_sources(
+                history, policy, self.policy_ref, commit=next(iter(known.aliases), ""), stated=known.commit
+            )
             found = evaluate_gate(reader, policy, known, now, overrides, checked=checked, sources=scenarios)
             return apply_unindexed_files(missing, found, policy, known, history.store)
 
-        decision = with_releasable_commit(decided(subject), subject, overrides, self.overrides or Path(OVERRIDES), decided)
+        decision = with_releasable_commit(
+            decide_for(subject), subject, overrides, self.overrides or Path(OVERRIDES), decide_for
+        )
         if log.problems:
             sentence = f"the gate log was altered, so no decision can be added to it: {log.problems[0]}"
             decision = structs.replace(decision, open=False, exit_code=UNPROVEN, sentence=sentence)
-        return decision if self.policy_ref else structs.replace(decision, notes=(*decision.notes, _OF_THE_TREE))
+        return decision if self.policy_ref else structs.replace(decision, notes=(*decision.notes, _WORKING_TREE_NOTE))
 
-    def _logged(self) -> VerifiedLog:
+    def _verify_log(self) -> VerifiedLog:
         """Read the gate log and verify its hash chain. A missing log counts as empty."""
         from meshkit_chaos.gate.audit_log import GateLog, verify_log  # noqa: PLC0415  # start-up time
 
         return verify_log(GateLog(self.log).read() if self.log is not None and self.log.exists() else b"")
 
-    def _judged(self, file: Overrides, policy: Policy, log: VerifiedLog, store: Store | None) -> Overrides:
+    def _with_override_history(self, overrides: Overrides, policy: Policy, log: VerifiedLog, store: Store | None) -> Overrides:
         """Return the overrides with their review status, revocations and renewals from git, the log and the store.
 
         Overrides from the working tree are returned unchanged.
@@ -106,11 +110,11 @@ class Gate(Struct, frozen=True, kw_only=True):
         from meshkit_chaos.gate.stored_decisions import stored_overrides  # noqa: PLC0415  # start-up time
 
         if self.overrides_ref is None:
-            return file
+            return overrides
         used, revoked = stored_overrides(store) if store is not None else ((), {})
-        ended = {one.id: revoked[one.digest] for one in file.entries if one.digest in revoked}
-        file, past = structs.replace(file, revoked=ended | file.revoked), (used, snapshots_from_log(log.entries))
-        return judged_file(file, self.overrides or Path(OVERRIDES), self.overrides_ref, policy, past)
+        ended = {entry.id: revoked[entry.digest] for entry in overrides.entries if entry.digest in revoked}
+        overrides, past = structs.replace(overrides, revoked=ended | overrides.revoked), (used, snapshots_from_log(log.entries))
+        return with_review_status(overrides, self.overrides or Path(OVERRIDES), self.overrides_ref, policy, past)
 
 
 def check_release(gate: Gate, policy: Policy, subject: Subject, *, history: str, artifacts: str | None) -> Decision:
@@ -120,7 +124,7 @@ def check_release(gate: Gate, policy: Policy, subject: Subject, *, history: str,
     """
     from meshkit_chaos.history.sqlite_reader import ReadOnlyHistory  # noqa: PLC0415  # start-up time
 
-    file = gate.file()
+    file = gate.load_overrides_file()
     if not subject.known(policy.match):
         option = "--subject commit=…" if policy.match == "commit" else "--digest FILE"
         raise UsageError(f"the policy has `match: {policy.match}`, so {option} is required", hint=f"add {option}")
@@ -129,11 +133,11 @@ def check_release(gate: Gate, policy: Policy, subject: Subject, *, history: str,
             reject_renamed_repository(history, artifacts=artifacts)
         decision = gate.decide(opened, opened, policy, subject, SystemClock().wall_ns(), file)
         decision = structs.replace(decision, ci_run=ci_run_url(os.environ))
-        keep_decision(opened.store, decision)
-    return _logged(decision, gate.log)
+        try_store_decision(opened.store, decision)
+    return _append_to_log(decision, gate.log)
 
 
-def keep_decision(store: Store, decision: Decision) -> None:
+def try_store_decision(store: Store, decision: Decision) -> None:
     """Store a decision in the history. If the history is read-only, print a warning; the decision still applies."""
     from meshkit_chaos.gate.stored_decisions import store_decision  # noqa: PLC0415  # start-up time
 
@@ -152,7 +156,7 @@ def file_sha256(path: Path) -> str:
         raise UsageError(f"the binary {path} cannot be read: {error.strerror}", hint="check the path") from error
 
 
-def _logged(decision: Decision, log: Path | None) -> Decision:
+def _append_to_log(decision: Decision, log: Path | None) -> Decision:
     """Append the decision to the gate log if there is one, and return it with the log's new head hash."""
     if log is None:
         return decision

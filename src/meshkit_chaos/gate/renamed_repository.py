@@ -6,11 +6,11 @@ from pathlib import Path
 from typing import Final
 
 from meshkit_chaos.errors import HistoryProblem
-from meshkit_chaos.history.current_project import this_project
+from meshkit_chaos.history.current_project import detect_project
 from meshkit_chaos.history.project_history import open_history
 from meshkit_chaos.history.project_identity import NO_PROJECT, PROJECT_VARIABLE, active_entries
 
-_NEWEST: Final = 50
+_RECENT_INVOCATIONS: Final = 50
 """How many of another project's newest invocations have their commits looked up in this repository."""
 
 
@@ -19,16 +19,16 @@ def reject_renamed_repository(location: str, *, artifacts: str | None) -> None:
     from meshkit_chaos.gate.git_commits import full_hash  # noqa: PLC0415  # starts git
     from meshkit_chaos.history.project_registry import projects_in_index  # noqa: PLC0415  # start-up time
 
-    if (project := this_project()).name or not project.repository:
+    if (project := detect_project()).name or not project.repository:
         return
     with open_history(location, artifacts=artifacts, project=NO_PROJECT) as main, main.database.reading() as connection:
         entries = active_entries(projects_in_index(connection))
     named = {one.area for one in entries if one.name}
     unnamed = [one for one in reversed(entries) if one.area not in named]
-    place = next((number for number, one in enumerate(unnamed) if one.repository == project.repository), 0)
-    for other in (one for one in unnamed[:place] if one.area != unnamed[place].area):
+    position = next((number for number, one in enumerate(unnamed) if one.repository == project.repository), 0)
+    for other in (one for one in unnamed[:position] if one.area != unnamed[position].area):
         with open_history(location, artifacts=artifacts, project=other) as history:
-            commits = {one.subject.get("commit", "").lower() for one in history.invocations()[:_NEWEST]}
+            commits = {one.subject.get("commit", "").lower() for one in history.invocations()[:_RECENT_INVOCATIONS]}
         if any(commit and full_hash(commit, Path()).startswith(commit) for commit in commits):
             raise HistoryProblem(
                 f"the history already has results for this repository's commits, but under another project, {other}",

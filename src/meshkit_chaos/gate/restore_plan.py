@@ -15,7 +15,7 @@ from msgspec import structs
 from meshkit_chaos.gate.environment_changes import changed_settings, describe_missing_tooling, runs_same_programs
 from meshkit_chaos.gate.scenario_files import DefinedScenario
 from meshkit_chaos.gate.scenario_strictness import find_environment_relaxations, find_relaxations
-from meshkit_chaos.git import git_text, run_git
+from meshkit_chaos.git import git_output, run_git
 from meshkit_chaos.scenario.environment import EnvironmentDescription
 
 EnvironmentLoader = Callable[[str, str], EnvironmentDescription | None]
@@ -179,9 +179,9 @@ class RestorePlanner:
 
     def _diff_from_build(self, commit: str) -> dict[str, str]:
         """Map each file that was added or modified between the build and a commit to git's status letter."""
-        top = git_text(Path(), "rev-parse", "--show-toplevel")
+        top = git_output(Path(), "rev-parse", "--show-toplevel")
         options = ("--name-status", "--no-renames", "--no-relative", "--diff-filter=AM", "-z")
-        words = git_text(Path(), "diff", *options, self._build, commit).split("\0")
+        words = git_output(Path(), "diff", *options, self._build, commit).split("\0")
         return {os.path.relpath(Path(top, name)): status for status, name in zip(words[::2], words[1::2], strict=False)}
 
 

@@ -15,7 +15,7 @@ from typing import Final
 
 from msgspec import structs
 
-from meshkit_chaos.clock import minute
+from meshkit_chaos.clock import format_utc_minute
 from meshkit_chaos.errors import BUILD_FAILED
 from meshkit_chaos.gate.baseline_groups import ComparedObjective, compare_objective
 from meshkit_chaos.gate.decision import Comparison, Item, ItemCode, Sighting
@@ -122,7 +122,7 @@ def _check_missing_result(case: RequiredScenario) -> Item | None:
     """Return an item if the build has no result in the required class, or an announced result is missing."""
     if case.vanished:
         gone = max(one.at for one in case.vanished)
-        sentence = f"it was scheduled at {minute(gone)}, but the history has no result for it"
+        sentence = f"it was scheduled at {format_utc_minute(gone)}, but the history has no result for it"
         return make_item(case, "missing", sentence, remedy="import the results of that invocation")
     if case.own:
         return None
@@ -144,12 +144,12 @@ def _check_missing_result(case: RequiredScenario) -> Item | None:
             remedy = f"deploy the binaries that are to be released, {_RERUN_REMEDY}"
             remedy = f"pass a --digest for every member; or {remedy}" if case.subject.members else remedy
             remedy += "; for a launcher script, pass the --digest of the program that it starts"
-            sentence = f"the newest result is for other binaries or another build ({words}), from {minute(last.at)}"
+            sentence = f"the newest result is for other binaries or another build ({words}), from {format_utc_minute(last.at)}"
             if deployed := dict.fromkeys(digest[:12] for run in last.runs for digest in run.binaries.values()):
                 sentence += f"; it deployed {format_list(deployed)}"
             return make_item(case, "other-subject", sentence, remedy=case.branch_remedy or remedy)
         return _first_run_item(
-            case, "other-subject", f"the newest result is for {words}, from {minute(last.at)}", _RERUN_REMEDY
+            case, "other-subject", f"the newest result is for {words}, from {format_utc_minute(last.at)}", _RERUN_REMEDY
         )
     where = f"it is defined in {case.defined.file}, but " if case.defined is not None else ""
     remedy = "run it for this build, and import the results"
@@ -494,7 +494,8 @@ def _future_result_item(case: RequiredScenario, result: PastScenario) -> Item:
     marks = [f"meshkit-chaos history invalidate {run} --reason 'the clock was ahead'" for run in runs]
     remedy = "correct the clock of the machine that ran it, run it again there, and mark this result as invalid"
     sentence = (
-        f"its result is dated {minute(result.at)}, which is in the future: the runner's clock was ahead, or this machine's "
+        f"its result is dated {format_utc_minute(result.at)}, which is in the future: the runner's clock was ahead, or this "
+        "machine's "
         "is behind"
     )
     return make_item(case, "stale", sentence, remedy=remedy, commands=marks)
@@ -553,7 +554,10 @@ def _check_regression(case: RequiredScenario, evidence: Evidence, policy: Policy
         return base
     undecided = [one for one in case.own if one not in case.current_results or not meets_requirement(case, one)]
     if undecided:
-        sentence = f"its result of {minute(undecided[0].at)} neither passed nor failed, and a comparison must use every result"
+        sentence = (
+            f"its result of {format_utc_minute(undecided[0].at)} neither passed nor failed, and a comparison must use every "
+            "result"
+        )
         return make_item(case, "inconclusive", sentence, remedy="mark that result as invalid with `history invalidate`")
     earlier = [one for one in evidence.baseline.get(case.scenario, ()) if in_required_class(case.requirement, one)]
     in_full = replace(case, own=case.without_weaker_runs(case.own))

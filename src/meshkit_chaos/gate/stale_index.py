@@ -12,7 +12,7 @@ from meshkit_chaos.gate.policy import Policy
 from meshkit_chaos.gate.release_candidate import Subject
 from meshkit_chaos.history.file_store import Store
 from meshkit_chaos.history.index_reader import IndexReader
-from meshkit_chaos.history.outage_retry import HistoryUnavailable
+from meshkit_chaos.history.outage_retry import HistoryAway
 from meshkit_chaos.history.unindexed_files import unindexed_bundles, unindexed_marks
 
 MAX_UNINDEXED_BUNDLES: Final = 500
@@ -40,7 +40,7 @@ def find_unindexed_files(index: IndexReader, store: Store) -> UnindexedFiles:
     try:
         return UnindexedFiles(bundles=unindexed_bundles(index, store), marks=unindexed_marks(index, store))
     except ChaosError as error:
-        return UnindexedFiles(unlisted=error.message, away=isinstance(error, HistoryUnavailable))
+        return UnindexedFiles(unlisted=error.message, away=isinstance(error, HistoryAway))
 
 
 def apply_unindexed_files(

@@ -8,30 +8,30 @@ from typing import Final
 
 from meshkit_chaos.history.project_identity import PROJECT_VARIABLE, Project, normalise_repository_url
 
-PLACEHOLDER: Final = "the mesh"
+PLACEHOLDER_NAME: Final = "the mesh"
 """The project name that ``notify init`` writes if it finds no better one. It does not identify a project."""
 _ROUTES: Final = "chaos-notify.yaml"
 
 
-def this_project(routes_project: str | None = None) -> Project:
+def detect_project(routes_project: str | None = None) -> Project:
     """Return the project that its environment variable names, or else the one of the routes file and git remote.
 
     ``routes_project`` is the name in the routes file, if the caller has already read it. The remote is ``origin``.
     """
     if name := os.environ.get(PROJECT_VARIABLE, "").strip():
         return Project(name=name)
-    name = routes_project if routes_project is not None else _name_in(Path(_ROUTES))
-    return Project(name="" if name == PLACEHOLDER else name, repository=repository_in(Path()))
+    name = routes_project if routes_project is not None else _read_project_name(Path(_ROUTES))
+    return Project(name="" if name == PLACEHOLDER_NAME else name, repository=origin_repository(Path()))
 
 
-def repository_in(folder: Path) -> str:
+def origin_repository(folder: Path) -> str:
     """Return the repository name from the git remote ``origin`` in ``folder``, or an empty string."""
-    from meshkit_chaos.git import git_text  # noqa: PLC0415  # starts git
+    from meshkit_chaos.git import git_output  # noqa: PLC0415  # starts git
 
-    return normalise_repository_url(git_text(folder, "config", "--get", "remote.origin.url"))
+    return normalise_repository_url(git_output(folder, "config", "--get", "remote.origin.url"))
 
 
-def _name_in(file: Path) -> str:
+def _read_project_name(file: Path) -> str:
     """Return ``project`` from a routes file, or an empty string.
 
     Only this key is read, so that a mistake elsewhere in the file does not change the project.

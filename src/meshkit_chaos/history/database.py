@@ -25,7 +25,7 @@ from meshkit_chaos.history import optional_tables
 from meshkit_chaos.history.change_triggers import create_change_triggers
 from meshkit_chaos.history.connection_liveness import replace_dead_connections
 from meshkit_chaos.history.index_tables import metadata
-from meshkit_chaos.history.outage_retry import NO_RETRY, HistoryUnavailable, Retry
+from meshkit_chaos.history.outage_retry import NO_RETRY, HistoryAway, Retry
 from meshkit_chaos.history.schema_info import SCHEMA_VERSION
 
 _BUSY_TIMEOUT_MS: Final = 60_000
@@ -344,7 +344,7 @@ def _to_history_problem(name: str, error: SQLAlchemyError) -> HistoryProblem:
     """Convert a database error into a HistoryProblem with a suitable hint."""
     cause = str(getattr(error, "orig", None) or error).strip().splitlines()[0]
     if _is_transient(error):
-        return HistoryUnavailable(
+        return HistoryAway(
             f"the history in {name} cannot be used: {cause}", hint="check its address, and that its server is running"
         )
     if "locked" in cause or "busy" in cause:

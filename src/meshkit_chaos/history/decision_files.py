@@ -8,7 +8,7 @@ from __future__ import annotations
 import re
 from typing import Final
 
-from meshkit_chaos.clock import iso
+from meshkit_chaos.clock import format_iso
 from meshkit_chaos.errors import HistoryProblem
 from meshkit_chaos.history.evidence_files import digest
 from meshkit_chaos.history.file_store import Store
@@ -25,7 +25,7 @@ def decided_at(name: str) -> int | None:
 
 def decision_name(data: bytes, *, at: int, override: bool) -> str:
     """Return the file name for an encoded decision, from its time in ns, its use of overrides and its digest."""
-    year, month = iso(at)[:7].split("-")
+    year, month = format_iso(at)[:7].split("-")
     return f"{FOLDER}/{year}/{month}/{at // 10**6:015d}-{'override' if override else 'plain'}-{digest(data)[:16]}.json"
 
 

@@ -15,7 +15,7 @@ from typing import Any, Final, Literal, get_args
 import msgspec
 from msgspec import Struct, structs
 
-from meshkit_chaos.clock import iso
+from meshkit_chaos.clock import format_iso
 from meshkit_chaos.errors import HistoryProblem
 from meshkit_chaos.history.evidence_files import digest
 from meshkit_chaos.json_codec import decode, encode
@@ -71,7 +71,7 @@ def is_delivery(name: str) -> bool:
 def encode_delivery(delivery: DeliveryRecord) -> tuple[str, bytes]:
     """Return the file name and bytes of a delivery record. The same state always gives the same file."""
     data = encode(delivery)
-    year, month = iso(delivery.at)[:7].split("-")
+    year, month = format_iso(delivery.at)[:7].split("-")
     name = f"{_short_digest(delivery.key)}-{delivery.revision:04d}-{digest(data)[:16]}.json"
     return f"deliveries/{year}/{month}/{name}", data
 

@@ -18,7 +18,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
-from meshkit_chaos.clock import iso
+from meshkit_chaos.clock import format_iso
 from meshkit_chaos.errors import HistoryProblem
 from meshkit_chaos.history.evidence_files import Evidence, digest, is_evidence
 
@@ -92,7 +92,7 @@ def _regular_files(folder: Path, prefix: str = "") -> Iterator[tuple[str, Path]]
 def pack_bundle(evidence: Evidence, *, invocation: str, wall_ns: int) -> tuple[str, bytes]:
     """Pack an invocation's evidence, and return the bundle's name and bytes."""
     tar = build_tar(evidence)
-    year, month = iso(wall_ns)[:7].split("-")
+    year, month = format_iso(wall_ns)[:7].split("-")
     text = sum(len(data) for name, data in evidence.items() if name.endswith(".jsonl"))
     samples = sum(map(len, evidence.values())) - text
     level = 0 if samples > 0.9 * len(tar) else 6  # samples are already compressed; saves 30 ms per MB

@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Final
 
 from meshkit_chaos.errors import HistoryProblem
-from meshkit_chaos.git import GitUnavailable, call_git, what_to_do, without_password
+from meshkit_chaos.git import GitUnavailable, call_git, safe_directory_hint, without_password
 
 _TIMEOUT_S: Final = 600
 _AUTHENTICATION: Final = r"^(http\.|credential\.|url\.|core\.sshcommand$)"
@@ -61,7 +61,7 @@ class BareRepository:
         usual = "check the URL, the job's permissions (contents: write), and that the branch is not protected"
         more = f"; and in this checkout: {self._unread}" if self._unread else ""
         return HistoryProblem(
-            f"{self._where} cannot be {action}: {message}{more}", hint=what_to_do(f"{message} {self._unread}") or usual
+            f"{self._where} cannot be {action}: {message}{more}", hint=safe_directory_hint(f"{message} {self._unread}") or usual
         )
 
 
@@ -104,7 +104,7 @@ def _read_auth_settings() -> tuple[list[tuple[str, str]], str]:
     pairs = (entry.partition("\n") for entry in done.stdout.decode("utf-8", "replace").split("\0") if entry)
     settings = [(key, value) for key, _, value in pairs]
     error = "" if settings or done.returncode in (0, 1) else _error_message(_run_in_checkout("rev-parse", "--git-dir"))
-    return settings, error if what_to_do(error) else ""
+    return settings, error if safe_directory_hint(error) else ""
 
 
 def resolve_remote(name: str) -> str:
@@ -117,7 +117,7 @@ def resolve_remote(name: str) -> str:
         return str(Path(name).resolve()) if Path(name).exists() else name
     if process.returncode != 0:
         message = _error_message(process)
-        hint = what_to_do(message) or "run `git remote -v` in this directory to list the remotes"
+        hint = safe_directory_hint(message) or "run `git remote -v` in this directory to list the remotes"
         raise HistoryProblem(f"the remote {name!r} cannot be looked up: {message}", hint=hint)
     url = process.stdout.decode("utf-8", "replace").strip()
     return str(Path(url).resolve()) if Path(url).exists() else url

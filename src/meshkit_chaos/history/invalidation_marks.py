@@ -12,7 +12,7 @@ from typing import Final
 import msgspec
 from msgspec import Struct
 
-from meshkit_chaos.clock import iso
+from meshkit_chaos.clock import format_iso
 from meshkit_chaos.errors import HistoryProblem
 from meshkit_chaos.history.evidence_files import digest
 from meshkit_chaos.json_codec import decode, encode
@@ -49,7 +49,7 @@ def parse_mark_id(name: str) -> str | None:
 def encode_mark(mark: Mark) -> tuple[str, bytes]:
     """Return the file name and bytes of an invalidation mark."""
     data = encode(mark)
-    year, month = iso(mark.at)[:7].split("-")
+    year, month = format_iso(mark.at)[:7].split("-")
     return f"marks/{year}/{month}/{mark.mark}-{digest(data)[:16]}.json", data
 
 

@@ -21,13 +21,13 @@ Params = ParamSpec("Params")
 Value = TypeVar("Value")
 
 
-class HistoryUnavailable(HistoryProblem):
+class HistoryAway(HistoryProblem):
     """A temporary failure to reach the history, unlike an authentication or permission error."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Retry:
-    """A retry policy that repeats a call while it raises HistoryUnavailable, for ``wait_s`` after the first failure.
+    """A retry policy that repeats a call while it raises HistoryAway, for ``wait_s`` after the first failure.
 
     By default, it does not retry.
     """
@@ -46,7 +46,7 @@ class Retry:
         while True:
             try:
                 return function(*args, **kwargs)
-            except HistoryUnavailable as error:
+            except HistoryAway as error:
                 now = self.clock.monotonic_ns() / 10**9
                 since = now if since is None else since
                 left = self.wait_s - (now - since)

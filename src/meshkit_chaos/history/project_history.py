@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Final
 
 from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.errors import UsageError
-from meshkit_chaos.history.current_project import this_project
+from meshkit_chaos.history.current_project import detect_project
 from meshkit_chaos.history.project_identity import NO_PROJECT, Project, active_entries
 from meshkit_chaos.logs import logger
 from meshkit_chaos.slo import Duration
@@ -19,12 +19,12 @@ if TYPE_CHECKING:
     from meshkit_chaos.history.repository import History
     from meshkit_chaos.history.sqlite_reader import ReadOnlyHistory
 
-PLACE: Final = "chaos-history"
+DEFAULT_HISTORY: Final = "chaos-history"
 HISTORY_VARIABLE: Final = "MESHKIT_CHAOS_HISTORY"
 
 
 def open_history(
-    location: str = PLACE,
+    location: str = DEFAULT_HISTORY,
     *,
     artifacts: str | None = None,
     make: bool = False,
@@ -42,11 +42,16 @@ def open_history(
     if not rebuilding:
         check_index_not_lost(Path(location))
     return open_history_at(
-        location, SystemClock(), artifacts=artifacts, create=make, retry=_retry(), project=project or this_project()
+        location,
+        SystemClock(),
+        artifacts=artifacts,
+        create=make,
+        retry=_retry_from_environment(),
+        project=project or detect_project(),
     )
 
 
-def open_project(location: str, *, artifacts: str | None, name: str) -> History:
+def open_project_history(location: str, *, artifacts: str | None, name: str) -> History:
     """Open the history of the project with this name.
 
     If no project has that name, it is treated as a display title, and the current project's history is opened.
@@ -54,7 +59,7 @@ def open_project(location: str, *, artifacts: str | None, name: str) -> History:
     from meshkit_chaos.history.project_registry import projects_in_index  # noqa: PLC0415  # start-up time
 
     with open_history(location, artifacts=artifacts, project=NO_PROJECT) as main, main.database.reading() as connection:
-        known = any(one.name.casefold() == name.casefold() for one in active_entries(projects_in_index(connection)))
+        known = any(project.name.casefold() == name.casefold() for project in active_entries(projects_in_index(connection)))
     return open_history(location, artifacts=artifacts, project=Project(name=name) if known and name else None)
 
 
@@ -64,10 +69,12 @@ def read_history(location: str, *, artifacts: str | None) -> AbstractContextMana
     from meshkit_chaos.history.lost_index import check_index_not_lost  # noqa: PLC0415  # start-up time
 
     check_index_not_lost(Path(location))
-    return open_history_for_reading(location, SystemClock(), artifacts=artifacts, retry=_retry(), project=this_project())
+    return open_history_for_reading(
+        location, SystemClock(), artifacts=artifacts, retry=_retry_from_environment(), project=detect_project()
+    )
 
 
-def _retry() -> Retry:
+def _retry_from_environment() -> Retry:
     """Return the retry policy for history outages, with the waiting time from its environment variable.
 
     Raises UsageError if the variable is not a valid duration.

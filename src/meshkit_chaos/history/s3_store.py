@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Final
 
 from meshkit_chaos.errors import HistoryProblem, UsageError
 from meshkit_chaos.history.file_store import check_file_size, is_safe_name
-from meshkit_chaos.history.outage_retry import NO_RETRY, HistoryUnavailable, Retry
+from meshkit_chaos.history.outage_retry import NO_RETRY, HistoryAway, Retry
 
 if TYPE_CHECKING:
     from obstore.store import RetryConfig, S3Store
@@ -90,7 +90,7 @@ class BucketStore:
 
     @contextlib.contextmanager
     def _told(self, action: str) -> Iterator[None]:
-        """Convert obstore errors into HistoryProblem, or HistoryUnavailable if they are transient.
+        """Convert obstore errors into HistoryProblem, or HistoryAway if they are transient.
 
         ``action`` completes the message "cannot be …".
         """
@@ -100,7 +100,7 @@ class BucketStore:
             yield
         except (BaseError, FileNotFoundError, PermissionError) as error:
             cause = " ".join(str(error).partition("Debug source:")[0].split())[:300]
-            problem = HistoryUnavailable if _TRANSIENT_ERROR.search(str(error)) else HistoryProblem
+            problem = HistoryAway if _TRANSIENT_ERROR.search(str(error)) else HistoryProblem
             raise problem(
                 f"{self._url} cannot be {action}: {cause}",
                 hint="check AWS_ENDPOINT, AWS_REGION, AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, and that the bucket exists",

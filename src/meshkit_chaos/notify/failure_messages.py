@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from meshkit_chaos.clock import minute
+from meshkit_chaos.clock import format_utc_minute
 from meshkit_chaos.history.cluster_results import cluster_of
 from meshkit_chaos.history.data_model import PastScenario
 from meshkit_chaos.notify.branch_tracking import format_branch_suffix
@@ -78,7 +78,8 @@ def build_still_failing_message(details: CauseDetails, *, reported_at: int, fail
     since_then = [one for one in details.past.evidence(cause, details.past.branch) if one.at >= failed_at]
     bad = sum(has_cause(one, cause) for one in since_then)
     lead = (
-        f"First reported on {minute(reported_at)}, and seen in {bad} of {format_count(len(since_then), 'result')} since then. "
+        f"First reported on {format_utc_minute(reported_at)}, and seen in {bad} of "
+        f"{format_count(len(since_then), 'result')} since then. "
         f"{_format_lead(details)}"
     )
     return _build_failure_message(details, title=f"Still failing: {_format_title(details)}", lead=lead, mention=False)
@@ -103,7 +104,7 @@ def build_recovered_message(details: RecoveryDetails) -> Message:
     note = f"{_describe_raised_limit(details) or _describe_flakiness(details)}{often}"
     lead = (
         f"{_describe_streak(details)} in a row since {describe_result(details.clean_results[-1])}; first reported on "
-        f"{minute(details.reported_at)}.{note}"
+        f"{format_utc_minute(details.reported_at)}.{note}"
     )
     title = f"Recovered: {details.routing.project}: {format_cause_name(details.cause, details.members)}{details.branch_suffix}"
     return _build_recovery_message(details, title=title, lead=lead, tone="good" if _all_passed(details) else "neutral")
@@ -111,7 +112,7 @@ def build_recovered_message(details: RecoveryDetails) -> Message:
 
 def build_passing_so_far_message(details: RecoveryDetails, *, needed: int) -> Message:
     """Build the reminder for a failure that has stopped, but has fewer than the ``needed`` consecutive passes."""
-    begun = f"First reported on {minute(details.reported_at)}."
+    begun = f"First reported on {format_utc_minute(details.reported_at)}."
     lead = (
         f"{_describe_streak(details)} in a row since {describe_result(details.clean_results[-1])}; {needed} are needed to "
         "resolve the failure. "
@@ -149,7 +150,7 @@ def _describe_raised_limit(details: RecoveryDetails) -> str:
 def _describe_flakiness(details: RecoveryDetails) -> str:
     """Return a sentence if the build that now passes had failed earlier, so nothing was fixed, and otherwise ""."""
     passed = next((later for one in details.failed if (later := find_later_pass(one, details.clean_results)) is not None), None)
-    return f" The build that passed on {minute(passed.at)} had failed earlier, so it is flaky." if passed else ""
+    return f" The build that passed on {format_utc_minute(passed.at)} had failed earlier, so it is flaky." if passed else ""
 
 
 def _all_passed(details: RecoveryDetails) -> bool:

@@ -13,11 +13,11 @@ from meshkit_chaos.history.repository import History
 from meshkit_chaos.logs import logger
 from meshkit_chaos.notify.delivery_types import Delivery, NotifyAction
 from meshkit_chaos.notify.outbox import Outbox, OutboxRow
-from meshkit_chaos.notify.routes_file import RoutesFile, opened_channels
+from meshkit_chaos.notify.routes_file import RoutesFile, open_channels
 from meshkit_chaos.slo import Duration
 
 
-class AttemptTeller:
+class AttemptLogger:
     """An observer that logs each delivery attempt to stderr, and collects the keys of the attempted messages."""
 
     def __init__(self) -> None:
@@ -25,30 +25,30 @@ class AttemptTeller:
 
     def on_attempt(self, delivery: Delivery) -> None:
         self.keys.add(delivery.action.key)
-        logger.info(attempt_line(delivery))
+        logger.info(describe_attempt(delivery))
 
     def on_bug(self, delivery: Delivery, error: Exception) -> None:
         self.keys.add(delivery.action.key)
         defer_internal_error(error)
 
 
-def attempt_line(delivery: Delivery) -> str:
+def describe_attempt(delivery: Delivery) -> str:
     """Return one line with the channel, the title and the outcome of a delivery attempt."""
     from meshkit_chaos.report.text_escaping import escape_unprintable, one_line  # noqa: PLC0415  # start-up time
 
     receipt = delivery.receipt
     match delivery.state:
         case "delivered" if receipt is not None:
-            shown = "" if receipt.shown else " (accepted; the channel does not confirm that the message is shown)"
-            said = " ".join(part for part in (receipt.did, receipt.reference, receipt.note) if part) + shown
+            caveat = "" if receipt.shown else " (accepted; the channel does not confirm that the message is shown)"
+            outcome = " ".join(part for part in (receipt.did, receipt.reference, receipt.note) if part) + caveat
         case "pending":
-            said = f"not delivered yet: {delivery.error}"
+            outcome = f"not delivered yet: {delivery.error}"
         case state:
-            said = f"{state}: {delivery.error}"
-    return escape_unprintable(f"{delivery.action.channel}: {one_line(delivery.action.message.title)}: {one_line(said)}")
+            outcome = f"{state}: {delivery.error}"
+    return escape_unprintable(f"{delivery.action.channel}: {one_line(delivery.action.message.title)}: {one_line(outcome)}")
 
 
-def empty(history: History, ways: RoutesFile, *, wait: Duration, lease: Duration) -> tuple[OutboxRow, ...]:
+def send_pending(history: History, routes: RoutesFile, *, wait: Duration, lease: Duration) -> tuple[OutboxRow, ...]:
     """Send the pending messages of the outbox, and return the final state of each row that was due or attempted.
 
     The delivery records are also written to the history's store. Raises HistoryProblem.
@@ -57,26 +57,26 @@ def empty(history: History, ways: RoutesFile, *, wait: Duration, lease: Duration
     from meshkit_chaos.notify.outbox_workers import WorkerOptions, flush  # noqa: PLC0415  # start-up time
     from meshkit_chaos.notify.retry_policy import RetryPolicy  # noqa: PLC0415  # start-up time
 
-    outbox, teller = Outbox(history.database), AttemptTeller()
+    outbox, attempts = Outbox(history.database), AttemptLogger()
     retry = history.database.retry
-    waiting, channels = retry(_due, outbox, wait)
+    waiting, channels = retry(_find_due, outbox, wait)
     try:
-        with opened_channels(ways, channels) as senders, _stoppable() as stop:
+        with open_channels(routes, channels) as senders, _stop_event_on_signal() as stop:
             flush(
                 outbox,
                 senders,
                 wait=wait,
                 clock=SystemClock(),
-                observer=teller,
-                options=WorkerOptions(retry_policy=RetryPolicy(lease=lease), redact=ways.secrets.redact),
+                observer=attempts,
+                options=WorkerOptions(retry_policy=RetryPolicy(lease=lease), redact=routes.secrets.redact),
                 stop=stop,
             )
     finally:
-        keep_records(history, frozenset(waiting | teller.keys))
-    return retry(outbox.entries, keys=sorted(waiting | teller.keys)) if waiting or teller.keys else ()
+        store_delivery_records(history, frozenset(waiting | attempts.keys))
+    return retry(outbox.entries, keys=sorted(waiting | attempts.keys)) if waiting or attempts.keys else ()
 
 
-def _due(outbox: Outbox, within: Duration) -> tuple[set[str], frozenset[str]]:
+def _find_due(outbox: Outbox, within: Duration) -> tuple[set[str], frozenset[str]]:
     """Return the keys of the messages that are due now, and the channels with a message due ``within`` this time.
 
     A reminder that is due next week therefore opens no channel.
@@ -84,11 +84,11 @@ def _due(outbox: Outbox, within: Duration) -> tuple[set[str], frozenset[str]]:
     from meshkit_chaos.notify.delivery_types import OPEN_STATES  # noqa: PLC0415  # start-up time
 
     now, entries = outbox.current_time(), outbox.entries(states=OPEN_STATES)
-    channels = frozenset(one.delivery.action.channel for one in entries if one.needs_attention(now + within.ns))
-    return {one.delivery.action.key for one in entries if one.needs_attention(now)}, channels
+    channels = frozenset(entry.delivery.action.channel for entry in entries if entry.needs_attention(now + within.ns))
+    return {entry.delivery.action.key for entry in entries if entry.needs_attention(now)}, channels
 
 
-def keep_records(history: History, keys: frozenset[str]) -> None:
+def store_delivery_records(history: History, keys: frozenset[str]) -> None:
     """Write the delivery records with these keys to the history's store, if it has one.
 
     They are then copied with the history, and survive the loss of its index.
@@ -100,45 +100,47 @@ def keep_records(history: History, keys: frozenset[str]) -> None:
 
 
 @contextlib.contextmanager
-def _stoppable() -> Iterator[threading.Event]:
+def _stop_event_on_signal() -> Iterator[threading.Event]:
     """Provide an event that SIGTERM or Ctrl-C sets, so that requests in progress can finish.
 
     A second signal stops the process at once.
     """
     stop = threading.Event()
-    before = {number: signal.getsignal(number) for number in (signal.SIGINT, signal.SIGTERM)}
+    previous = {number: signal.getsignal(number) for number in (signal.SIGINT, signal.SIGTERM)}
 
-    def stopped(number: int, _: object) -> None:
+    def handle_signal(number: int, _: object) -> None:
         logger.warning("stopping after the current message; press Ctrl-C again to stop immediately")
         stop.set()
-        signal.signal(number, before[signal.Signals(number)])
+        signal.signal(number, previous[signal.Signals(number)])
 
     if threading.current_thread() is not threading.main_thread():
         yield stop
         return
-    for number in before:
-        signal.signal(number, stopped)
+    for number in previous:
+        signal.signal(number, handle_signal)
     try:
         yield stop
     finally:
-        for number, handler in before.items():
+        for number, handler in previous.items():
             signal.signal(number, handler)
 
 
-def earlier_rejections(outbox: Outbox, about: frozenset[str], shown: set[str]) -> tuple[OutboxRow, ...]:
+def earlier_rejections(outbox: Outbox, invocations: frozenset[str], reported_keys: set[str]) -> tuple[OutboxRow, ...]:
     """Return the messages about these invocations that were given up earlier, except those already reported.
 
     They keep a rerun of the CI job from succeeding although a message was never delivered.
     """
-    if not about:
+    if not invocations:
         return ()
     dead = outbox.database.retry(outbox.entries, states=["dead"])
     return tuple(
-        one for one in dead if one.delivery.action.key not in shown and not about.isdisjoint(one.delivery.action.invocations)
+        row
+        for row in dead
+        if row.delivery.action.key not in reported_keys and not invocations.isdisjoint(row.delivery.action.invocations)
     )
 
 
-def build_test_action(ways: RoutesFile, channel: str) -> NotifyAction:
+def build_test_action(routes: RoutesFile, channel: str) -> NotifyAction:
     """Build the outbox entry that sends a test message to a channel."""
     from meshkit_chaos.notify.delivery_types import NotifyAction, Ticket  # noqa: PLC0415  # start-up time
     from meshkit_chaos.notify.message_content import Fact, Message  # noqa: PLC0415  # start-up time
@@ -146,10 +148,10 @@ def build_test_action(ways: RoutesFile, channel: str) -> NotifyAction:
     clock = SystemClock()
     key, now = f"test:{channel}:{ulid(clock)}", clock.wall_ns()
     message = Message(
-        title=f"Test message from {ways.routing.project}",
+        title=f"Test message from {routes.routing.project}",
         lead=f"This is a test of the channel {channel}. No action is needed.",
         tone="neutral",
-        facts=(Fact(label="routes", value=ways.routing.path),),
+        facts=(Fact(label="routes", value=routes.routing.path),),
         cause=key,
     )
     return NotifyAction(
@@ -160,5 +162,5 @@ def build_test_action(ways: RoutesFile, channel: str) -> NotifyAction:
         message=message,
         reason="a test message was requested",
         at=now,
-        ticket=Ticket(wish="failing", failed_at=now) if ways.routing.channel(channel).keeps_tickets else None,
+        ticket=Ticket(wish="failing", failed_at=now) if routes.routing.channel(channel).keeps_tickets else None,
     )

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 
-from meshkit_chaos.clock import minute
+from meshkit_chaos.clock import format_utc_minute
 from meshkit_chaos.gate.decision import FAILURE_CODES, Decision, Item, OverrideUse
 from meshkit_chaos.gate.overrides import Override
 from meshkit_chaos.notify.message_content import Link, Message, Point, Section
@@ -86,7 +86,8 @@ def build_override_expiring_message(routing: Routing, entry: Override, *, now: i
     return Message(
         title=clip_line(f"{routing.project}: the override {entry.id} expires in {remaining}", 200),
         lead=clip_line(
-            f"After {minute(entry.expires)}, the gate no longer accepts this ({entry.accept}). The reason for the override "
+            f"After {format_utc_minute(entry.expires)}, the gate no longer accepts this ({entry.accept}). The reason for "
+            "the override "
             f"was: {entry.reason}",
             600,
         ),
@@ -129,7 +130,7 @@ def _subject_facts(subject: Mapping[str, str]) -> tuple[tuple[str, str], ...]:
 def _describe_sighting(item: Item | None, attribute: str) -> str:
     """Return the time and build of a gate item's ``first_bad`` or ``last_good`` result, or "" if it has none."""
     sighting = getattr(item, attribute, None)
-    return f"{minute(sighting.at)}, {_format_build_name(sighting.subject)}" if sighting is not None else ""
+    return f"{format_utc_minute(sighting.at)}, {_format_build_name(sighting.subject)}" if sighting is not None else ""
 
 
 def _reason_point(item: Item) -> Point:

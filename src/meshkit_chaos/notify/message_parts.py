@@ -10,7 +10,7 @@ from collections.abc import Iterable, Sequence
 from typing import Final
 
 from meshkit_chaos.campaign.ci_run import artifacts_url
-from meshkit_chaos.clock import minute
+from meshkit_chaos.clock import format_utc_minute
 from meshkit_chaos.history.data_model import PastObjective, PastRun, PastScenario
 from meshkit_chaos.history.rerun_commands import format_run_command
 from meshkit_chaos.judge.verdict import VerdictName
@@ -61,7 +61,7 @@ def describe_result(result: PastScenario | None, *, relative_to: PastScenario | 
     commit = abbreviate_commit(commit_of(result))
     branch = result.subject.get("branch", "")
     other = branch and relative_to is not None and branch != relative_to.subject.get("branch")
-    return minute(result.at) + (f", {commit}" if commit else "") + (f" (on {branch})" if other else "")
+    return format_utc_minute(result.at) + (f", {commit}" if commit else "") + (f" (on {branch})" if other else "")
 
 
 def describe_last_good(onset: FailureOnset, *, relative_to: PastScenario) -> str:

@@ -10,7 +10,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from itertools import product
 
-from meshkit_chaos.clock import minute
+from meshkit_chaos.clock import format_utc_minute
 from meshkit_chaos.gate.evidence import CLOCK_TOLERANCE
 from meshkit_chaos.gate.nightly_schedule import last_due_time, missing_clusters
 from meshkit_chaos.gate.policy import Nightly
@@ -62,8 +62,11 @@ def describe_nightly_status(nightly: Nightly, *, history: HistoryReader, deliver
     reported_at = max((one.at for one in reports if one.occasion == "nightly-missing"), default=None)
     ended = max((one.at for one in reports if one.occasion == "recovered"), default=0)
     if reported_at is None or reported_at < ended:
-        return f"the nightly run of {minute(at)} is missing{where}"
-    return f"the nightly run of {minute(at)} is still missing{where}, first reported on {minute(reported_at)}"
+        return f"the nightly run of {format_utc_minute(at)} is missing{where}"
+    return (
+        f"the nightly run of {format_utc_minute(at)} is still missing{where}, first reported on "
+        f"{format_utc_minute(reported_at)}"
+    )
 
 
 def decide_nightly(
@@ -120,7 +123,7 @@ def _decide_missing(view: _NightlyContext, history: HistoryReader) -> Iterator[N
     message = build_nightly_missing_message(
         view.routing, view.cause, view.nightly, expected=view.at, newest=newest, silent=view.silent
     )
-    why = f"the nightly run of {minute(view.at)} did not report within {view.nightly.grace}"
+    why = f"the nightly run of {format_utc_minute(view.at)} did not report within {view.nightly.grace}"
     ticket = Ticket(wish="failing", failed_at=view.at)
     occasion: Occasion = "still-failing" if is_reminder else "nightly-missing"
     yield from _build_routed_action(

@@ -6,7 +6,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cached_property
 
-from meshkit_chaos.clock import minute
+from meshkit_chaos.clock import format_utc_minute
 from meshkit_chaos.gate.policy import Nightly
 from meshkit_chaos.history.cluster_results import cluster_of
 from meshkit_chaos.history.data_model import PastInvocation, PastScenario
@@ -204,7 +204,7 @@ def _failure_point(results: Sequence[PastScenario], night: NightResults, previou
         else f" (previous nightly run: {VERDICT_LABELS[last_verdict].lower()}{_format_partial_clusters(last_results)})"
     )
     later = find_later_pass(result, [other for other in night.valid_results if other.scenario == result.scenario])
-    note += f"; the same build passed on {minute(later.at)}" if later else ""
+    note += f"; the same build passed on {format_utc_minute(later.at)}" if later else ""
     causes = causes_of(result)
     text = "; ".join(dict.fromkeys(describe_failure(result, cause) for cause in causes))
     return Point(
@@ -265,7 +265,7 @@ def build_dirty_message(routing: Routing, cause: Cause, results: Sequence[PastSc
                 ("environment", cause.environment_class),
                 ("invocation", first.invocation),
                 ("commit", abbreviate_commit(commit_of(first))),
-                ("at", minute(first.at)),
+                ("at", format_utc_minute(first.at)),
                 ("owner", ", ".join(list_owners(results))),
             )
         ),
@@ -283,7 +283,8 @@ def build_clean_again_message(routing: Routing, cause: Cause, result: PastScenar
             f"Recovered: {routing.project}: {cause.shared or cause.environment_class or 'an environment'} is clean", 200
         ),
         lead=clip_line(
-            f"{result.scenario} was rolled back and verified on {minute(result.at)}. First reported on {minute(reported_at)}."
+            f"{result.scenario} was rolled back and verified on {format_utc_minute(result.at)}. First reported on "
+            f"{format_utc_minute(reported_at)}."
         ),
         tone="good",
         facts=build_facts((("environment", cause.environment_class), ("invocation", result.invocation))),
@@ -302,12 +303,14 @@ def build_nightly_missing_message(
     silent: Sequence[str] = (),
 ) -> Message:
     """Build the message that a scheduled nightly run is missing, entirely or only in the ``silent`` clusters."""
-    last_run = f"The last nightly run reported on {minute(newest.at)}." if newest else "No nightly run has ever reported."
+    last_run = (
+        f"The last nightly run reported on {format_utc_minute(newest.at)}." if newest else "No nightly run has ever reported."
+    )
     where = f" in {format_list(silent)}" if silent else ""
     detail = "Other clusters reported." if silent else f"{last_run} There are no results for this night."
     labels = ", ".join(f"{key}={value}" for key, value in nightly.subject.items())
     return Message(
-        title=clip_line(f"{routing.project}: the nightly run of {minute(expected)} is missing{where}", 200),
+        title=clip_line(f"{routing.project}: the nightly run of {format_utc_minute(expected)} is missing{where}", 200),
         lead=clip_line(f"No results arrived within {nightly.grace} of the scheduled time{where}. {detail}"),
         tone="unsure",
         facts=build_facts((("schedule", f"{nightly.cron} ({nightly.timezone})"), ("subject", labels))),
@@ -321,7 +324,8 @@ def build_nightly_resumed_message(routing: Routing, cause: Cause, newest: PastIn
     return Message(
         title=clip_line(f"{routing.project}: the nightly run is reporting again", 200),
         lead=clip_line(
-            f"{newest.invocation} started on {minute(newest.at)}. The first missing run was reported on {minute(reported_at)}."
+            f"{newest.invocation} started on {format_utc_minute(newest.at)}. The first missing run was reported on "
+            f"{format_utc_minute(reported_at)}."
         ),
         tone="neutral",
         facts=build_facts(

@@ -11,7 +11,7 @@ from types import MappingProxyType
 
 from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.errors import CannotRun, UsageError
-from meshkit_chaos.input_files import read_document, refused
+from meshkit_chaos.input_files import build_document_error, read_document
 from meshkit_chaos.logs import add_redactor, logger
 from meshkit_chaos.measure.server_access import SourceSecrets
 from meshkit_chaos.notify.sender_protocol import Sender
@@ -40,48 +40,48 @@ def read_routes(file: Path) -> RoutesFile:
     data = read_document(file)
     loaded = load_routing(data, path=str(file))
     if loaded.value is None:
-        raise refused(loaded.problems, {str(file): data})
+        raise build_document_error(loaded.problems, {str(file): data})
     secrets = SourceSecrets(folder=file.parent)
     add_redactor(secrets.redact)
     return RoutesFile(routing=loaded.value, secrets=secrets, folder=file.parent)
 
 
-def open_channel(ways: RoutesFile, channel: str, *, elsewhere: Mapping[str, str] = MappingProxyType({})) -> Sender:
+def open_channel(routes: RoutesFile, channel: str, *, assumed_variables: Mapping[str, str] = MappingProxyType({})) -> Sender:
     """Open the sender of one notification channel. Raises CannotRun if one of its secrets is missing.
 
     ``assumed_variables`` are environment variables that are unset here, but will be set where the channel is used.
     """
     from meshkit_chaos.notify.channels.sender_context import SenderContext  # noqa: PLC0415  # start-up time
 
-    around = SenderContext(
-        secrets=ways.secrets,
+    context = SenderContext(
+        secrets=routes.secrets,
         clock=SystemClock(),
-        folder=ways.folder,
-        rules=ways.routing.rules,
-        owners=ways.routing.owners,
-        variables={**elsewhere, **os.environ},
+        folder=routes.folder,
+        rules=routes.routing.rules,
+        owners=routes.routing.owners,
+        variables={**assumed_variables, **os.environ},
     )
-    return ways.routing.channel(channel).open(around)
+    return routes.routing.channel(channel).open(context)
 
 
 @contextlib.contextmanager
-def opened_channels(ways: RoutesFile, names: frozenset[str]) -> Iterator[dict[str, Sender]]:
+def open_channels(routes: RoutesFile, names: frozenset[str]) -> Iterator[dict[str, Sender]]:
     """Provide the senders of the named channels, and close them afterwards.
 
     A channel that is unknown or cannot be opened is omitted with a warning.
     """
     opened: dict[str, Sender] = {}
-    known = {channel.id for channel in ways.routing.channels}
+    known = {channel.id for channel in routes.routing.channels}
     try:
         for name in sorted(names):
             if name not in known:
                 logger.warning(
-                    f"{name}: this channel is not in {ways.routing.path}; drop its pending messages with `notify resolve "
+                    f"{name}: this channel is not in {routes.routing.path}; drop its pending messages with `notify resolve "
                     "KEY --drop`"
                 )
                 continue
             try:
-                opened[name] = open_channel(ways, name)
+                opened[name] = open_channel(routes, name)
             except CannotRun as error:
                 logger.warning(f"{name}: {error.message}" + (f"\nhint: {error.hint}" if error.hint else ""))
         yield opened

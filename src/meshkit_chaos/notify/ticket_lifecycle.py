@@ -11,7 +11,7 @@ from typing import Literal
 
 from msgspec import Struct
 
-from meshkit_chaos.clock import minute
+from meshkit_chaos.clock import format_utc_minute
 from meshkit_chaos.notify.delivery_types import Ticket
 from meshkit_chaos.notify.rules import NotifyRules
 
@@ -105,10 +105,13 @@ def _step_for_closed_ticket(failure: Ticket, last: TrackerTicket, *, rules: Noti
     if last.closed_at is None:
         return TicketStep(do="reopen", on=last, reason="the ticket was closed, but the scenario fails")
     if failure.failed_at <= last.closed_at:
-        why = f"the failure of {minute(failure.failed_at)} happened before the ticket was closed at {minute(last.closed_at)}"
+        why = (
+            f"the failure of {format_utc_minute(failure.failed_at)} happened before the ticket was closed at "
+            f"{format_utc_minute(last.closed_at)}"
+        )
         return TicketStep(do="leave", on=last, reason=why)
     if failure.failed_at - last.closed_at > rules.reopen_within.ns:
-        why = f"the previous ticket was closed at {minute(last.closed_at)}, more than {rules.reopen_within} ago"
+        why = f"the previous ticket was closed at {format_utc_minute(last.closed_at)}, more than {rules.reopen_within} ago"
         return TicketStep(do="open", earlier=last, reason=why)
-    why = f"resolved at {minute(last.closed_at)}, but failed again at {minute(failure.failed_at)}"
+    why = f"resolved at {format_utc_minute(last.closed_at)}, but failed again at {format_utc_minute(failure.failed_at)}"
     return TicketStep(do="reopen", on=last, reason=why)

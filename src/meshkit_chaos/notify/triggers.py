@@ -6,53 +6,53 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 
 from meshkit_chaos.errors import ChaosError, UsageError
-from meshkit_chaos.execution.reports import derived_documents
+from meshkit_chaos.execution.reports import render_reports
 from meshkit_chaos.gate.decision import Decision
-from meshkit_chaos.gate.input_files import read_file, read_policy
-from meshkit_chaos.gate.release_check import keep_decision
+from meshkit_chaos.gate.input_files import read_overrides_at, read_policy
+from meshkit_chaos.gate.release_check import try_store_decision
 from meshkit_chaos.history.data_model import HistoryReader, PastInvocation, PastScenario
 from meshkit_chaos.history.repository import History
 from meshkit_chaos.logs import logger
 from meshkit_chaos.notify.delivery_types import Delivery, NotifyAction
-from meshkit_chaos.notify.flush_outbox import keep_records
+from meshkit_chaos.notify.flush_outbox import store_delivery_records
 from meshkit_chaos.notify.result_ingestion import Decider, DeciderFactory, EnqueueResult
 from meshkit_chaos.notify.routes_file import RoutesFile
 from meshkit_chaos.notify.settings import Routing
 
 
-def by_results(routing: Routing) -> DeciderFactory:
+def build_results_trigger(routing: Routing) -> DeciderFactory:
     """Return a function that builds the notification trigger for the results of one invocation."""
     from meshkit_chaos.notify.invocation_decisions import decide_notifications  # noqa: PLC0415  # start-up time
 
-    def of(invocation: PastInvocation, scenarios: tuple[PastScenario, ...]) -> Decider:
+    def trigger_for(invocation: PastInvocation, scenarios: tuple[PastScenario, ...]) -> Decider:
         return lambda history, deliveries, now: decide_notifications(
             invocation, scenarios, history=history, deliveries=deliveries, routing=routing, now=now
         )
 
-    return of
+    return trigger_for
 
 
-def by_decisions(routing: Routing, decisions: Sequence[Decision], overrides: Path | None) -> tuple[Decider, ...]:
+def build_gate_triggers(routing: Routing, decisions: Sequence[Decision], overrides: Path | None) -> tuple[Decider, ...]:
     """Return the notification triggers for gate decisions and for overrides that expire soon.
 
     The overrides file is read immediately. Raises UsageError and DocumentError.
     """
     from meshkit_chaos.notify.gate_decisions import decide_gate, decide_overrides  # noqa: PLC0415  # start-up time
 
-    def of(decision: Decision) -> Decider:
+    def trigger_for(decision: Decision) -> Decider:
         return lambda history, deliveries, now: decide_gate(
             decision, history=history, deliveries=deliveries, routing=routing, now=now
         )
 
-    entries = read_file(overrides, None)
+    entries = read_overrides_at(overrides, None)
 
-    def ending(history: HistoryReader, deliveries: Sequence[Delivery], now: int) -> tuple[NotifyAction, ...]:
+    def expiry_trigger(history: HistoryReader, deliveries: Sequence[Delivery], now: int) -> tuple[NotifyAction, ...]:
         return decide_overrides(entries, history=history, deliveries=deliveries, routing=routing, now=now)
 
-    return (*map(of, decisions), *([ending] if entries.entries else []))
+    return (*map(trigger_for, decisions), *([expiry_trigger] if entries.entries else []))
 
 
-def missing_nightly(routing: Routing, policy: Path, *, say: Callable[[str], None]) -> Decider:
+def build_missing_nightly_trigger(routing: Routing, policy: Path, *, report: Callable[[str], None]) -> Decider:
     """Return the notification trigger for a missing nightly run, which also passes the status to ``report``.
 
     Raises UsageError if the policy has no schedule, and DocumentError if it is invalid.
@@ -64,63 +64,63 @@ def missing_nightly(routing: Routing, policy: Path, *, say: Callable[[str], None
         raise UsageError(f"{policy} has no schedule for the nightly run", hint="add `nightly: {cron: …}` to it")
 
     def decide(history: HistoryReader, deliveries: Sequence[Delivery], now: int) -> tuple[NotifyAction, ...]:
-        say(describe_nightly_status(nightly, history=history, deliveries=deliveries, now=now))
+        report(describe_nightly_status(nightly, history=history, deliveries=deliveries, now=now))
         return decide_nightly(nightly, history=history, deliveries=deliveries, routing=routing, now=now)
 
     return decide
 
 
-def _taken(opened: History, one: str, ways: RoutesFile) -> EnqueueResult:
+def _enqueue_result(history: History, result: str, routes: RoutesFile) -> EnqueueResult:
     """Enqueue the notifications for one result, which is a results directory to import or an invocation id."""
     from meshkit_chaos.notify.result_ingestion import enqueue_for_stored, ingest_and_enqueue  # noqa: PLC0415  # start-up time
 
-    decide = by_results(ways.routing)
-    if Path(one).is_dir():
-        _, decided = ingest_and_enqueue(opened, Path(one), decide, documents=derived_documents)
+    decide = build_results_trigger(routes.routing)
+    if Path(result).is_dir():
+        _, decided = ingest_and_enqueue(history, Path(result), decide, documents=render_reports)
         return decided
-    return opened.database.retry(enqueue_for_stored, opened, one, decide)
+    return history.database.retry(enqueue_for_stored, history, result, decide)
 
 
-def known_invocation(opened: History, name: str) -> str:
+def resolve_invocation(history: History, name: str) -> str:
     """Return the id of the invocation that ``name`` refers to: its own ULID, a run's ULID, or ``latest``.
 
     Raises UsageError if the history has no such invocation.
     """
     if name == "latest":
-        newest = opened.invocations()
+        newest = history.invocations()
         name = newest[0].invocation if newest else name
-    found = opened.invocation_of_run(name) or name
-    if opened.invocation(found) is None:
+    found = history.invocation_of_run(name) or name
+    if history.invocation(found) is None:
         raise UsageError(f"{name} is neither a results directory nor an invocation in this history", hint="check the path")
     return found
 
 
-def enqueue(opened: History, decide: Decider) -> EnqueueResult:
+def enqueue(history: History, decide: Decider) -> EnqueueResult:
     """Evaluate a notification trigger, and put its messages in the outbox, retrying if the database is unavailable."""
     from meshkit_chaos.notify.result_ingestion import enqueue_notifications as tell  # noqa: PLC0415  # start-up time
 
-    return opened.database.retry(tell, opened, decide)
+    return history.database.retry(tell, history, decide)
 
 
 def enqueue_notifications(
-    opened: History, ways: RoutesFile, *, results: Sequence[str], decisions: Sequence[Decision], triggers: Sequence[Decider]
+    history: History, routes: RoutesFile, *, results: Sequence[str], decisions: Sequence[Decision], triggers: Sequence[Decider]
 ) -> tuple[EnqueueResult, int]:
     """Store results and gate decisions in the history, and put their messages in the outbox.
 
     ``results`` are directories or invocation ids. Returns the new messages and the number of results that were rejected.
     """
-    decided, refused = EnqueueResult(), 0
-    for one in [one if Path(one).is_dir() else known_invocation(opened, one) for one in results]:
+    decided, rejected = EnqueueResult(), 0
+    for result in [result if Path(result).is_dir() else resolve_invocation(history, result) for result in results]:
         try:
-            decided += _taken(opened, one, ways)
+            decided += _enqueue_result(history, result, routes)
         except UsageError:
             raise
         except ChaosError as error:
-            refused += 1
-            logger.warning(f"{one}: rejected: {error.message}\nhint: {error.hint}")
+            rejected += 1
+            logger.warning(f"{result}: rejected: {error.message}\nhint: {error.hint}")
     for decision in decisions:
-        keep_decision(opened.store, decision)
+        try_store_decision(history.store, decision)
     for decide in triggers:
-        decided += enqueue(opened, decide)
-    keep_records(opened, decided.changed_keys)
-    return decided, refused
+        decided += enqueue(history, decide)
+    store_delivery_records(history, decided.changed_keys)
+    return decided, rejected

@@ -33,7 +33,7 @@ _TABLE: Final = (
 PINS: Final = MappingProxyType({pin.action.partition("/")[2].replace("-", "_"): pin for pin in _TABLE})
 """The pinned actions by the name that templates use, such as ``checkout`` or ``setup_python``."""
 
-FORMER: Final = frozenset(
+DEPRECATED_COMMITS: Final = frozenset(
     {
         "ea165f8d65b6e75b540449e92b4886f43607fa02",
         "d3f86a106a0bac45b974a628896c90dbdf5c8093",

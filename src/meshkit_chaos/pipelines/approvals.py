@@ -17,41 +17,41 @@ from meshkit_chaos.errors import CannotRun, UsageError
 from meshkit_chaos.text_files import plain_utf8
 
 
-class _Named(msgspec.Struct, frozen=True):
+class _GitHubEnvironment(msgspec.Struct, frozen=True):
     name: str
 
 
-class _User(msgspec.Struct, frozen=True):
+class _GitHubUser(msgspec.Struct, frozen=True):
     login: str
 
 
-class _Approval(msgspec.Struct, frozen=True):
+class _GitHubApproval(msgspec.Struct, frozen=True):
     state: str
-    user: _User
-    environments: tuple[_Named, ...]
+    user: _GitHubUser
+    environments: tuple[_GitHubEnvironment, ...]
 
 
-def approver(data: bytes, *, environment: str, authors: tuple[str, ...]) -> str:
+def github_approver(data: bytes, *, environment: str, authors: tuple[str, ...]) -> str:
     """Return the login of the last person, other than the authors, who approved the GitHub environment.
 
     ``authors`` are all who requested the run, including anyone who reran it. Raises UsageError if ``data`` is not GitHub's list
     of approvals, and CannotRun if there is no valid approval.
     """
-    _known(authors)
+    _require_author_names(authors)
     try:
-        every = msgspec.json.decode(plain_utf8(data), type=tuple[_Approval, ...])
+        approvals = msgspec.json.decode(plain_utf8(data), type=tuple[_GitHubApproval, ...])
     except msgspec.MsgspecError as error:
         raise UsageError(
             f"the file is not GitHub's list of approvals: {error}", hint="save the response of the run's /approvals endpoint"
         ) from error
-    mine = [item for item in every if any(named.name == environment for named in item.environments)]
-    if any(item.state == "rejected" for item in mine):
+    relevant = [item for item in approvals if any(named.name == environment for named in item.environments)]
+    if any(item.state == "rejected" for item in relevant):
         raise CannotRun(
-            f"the approval request for environment {environment} was rejected by {_logins(mine, 'rejected')}",
+            f"the approval request for environment {environment} was rejected by {_format_logins(relevant, 'rejected')}",
             hint="run the pipeline again to request a new approval",
         )
-    approved = [item.user.login for item in mine if item.state == "approved"]
-    others = [login for login in approved if not any(_same(login, author) for author in authors)]
+    approved = [item.user.login for item in relevant if item.state == "approved"]
+    others = [login for login in approved if not any(_is_same_name(login, author) for author in authors)]
     if not others:
         raise CannotRun(
             f"only {approved[-1]}, who requested the override, approved {environment}"
@@ -62,7 +62,7 @@ def approver(data: bytes, *, environment: str, authors: tuple[str, ...]) -> str:
     return others[-1]
 
 
-class _Record(msgspec.Struct, frozen=True, rename="camel"):
+class _TimelineRecord(msgspec.Struct, frozen=True, rename="camel"):
     """One entry in the timeline of an Azure pipeline run, such as a stage or an approval."""
 
     id: str
@@ -72,30 +72,30 @@ class _Record(msgspec.Struct, frozen=True, rename="camel"):
     identifier: str | None = None
 
 
-class _Timeline(msgspec.Struct, frozen=True):
-    records: tuple[_Record, ...]
+class _AzureTimeline(msgspec.Struct, frozen=True):
+    records: tuple[_TimelineRecord, ...]
 
 
-class _Person(msgspec.Struct, frozen=True, rename="camel"):
+class _AzureIdentity(msgspec.Struct, frozen=True, rename="camel"):
     id: str
     unique_name: str
 
 
-class _Step(msgspec.Struct, frozen=True, rename="camel"):
+class _AzureApprovalStep(msgspec.Struct, frozen=True, rename="camel"):
     status: str
-    actual_approver: _Person | None = None
+    actual_approver: _AzureIdentity | None = None
 
 
 class _AzureApproval(msgspec.Struct, frozen=True):
     status: str
-    steps: tuple[_Step, ...]
+    steps: tuple[_AzureApprovalStep, ...]
 
 
 class _AzureApprovals(msgspec.Struct, frozen=True):
     value: tuple[_AzureApproval, ...]
 
 
-def approval_id(data: bytes, *, stage: str) -> str:
+def find_approval_id(data: bytes, *, stage: str) -> str:
     """Return the id of the approval that a stage waited for, from the timeline of an Azure pipeline run.
 
     Azure blocks whole stages and does not record which resource an approval belongs to, so there must be exactly one approval.
@@ -103,31 +103,31 @@ def approval_id(data: bytes, *, stage: str) -> str:
     """
     hint = "save the response of the run's /timeline endpoint"
     try:
-        records = {record.id: record for record in msgspec.json.decode(plain_utf8(data), type=_Timeline).records}
+        records = {record.id: record for record in msgspec.json.decode(plain_utf8(data), type=_AzureTimeline).records}
     except msgspec.MsgspecError as error:
         raise UsageError(f"the file is not Azure's timeline of a run: {error}", hint=hint) from error
     stages = {item.id for item in records.values() if item.type == "Stage" and stage in (item.identifier, item.name)}
     if not stages:
         raise UsageError(f"the timeline has no stage {stage}", hint=hint)
-    asked = [
+    approval_ids = [
         item.id
         for item in records.values()
-        if item.type == "Checkpoint.Approval" and any(above.id in stages for above in _above(item, records))
+        if item.type == "Checkpoint.Approval" and any(ancestor.id in stages for ancestor in _ancestors(item, records))
     ]
-    if not asked:
+    if not approval_ids:
         raise CannotRun(
             f"the stage {stage} did not wait for an approval",
             hint="in Azure Pipelines, add the check `Approvals` to the stage's environment",
         )
-    if len(asked) > 1:
+    if len(approval_ids) > 1:
         raise CannotRun(
-            f"the stage {stage} waited for {len(asked)} approvals, so the environment's approval cannot be identified",
+            f"the stage {stage} waited for {len(approval_ids)} approvals, so the environment's approval cannot be identified",
             hint="move the other resources that need an approval, such as your deployment environment, to a later stage",
         )
     try:
-        return str(UUID(asked[0]))
+        return str(UUID(approval_ids[0]))
     except ValueError as error:
-        raise UsageError(f"the timeline has an approval with the invalid id {asked[0]!r}", hint=hint) from error
+        raise UsageError(f"the timeline has an approval with the invalid id {approval_ids[0]!r}", hint=hint) from error
 
 
 def azure_approver(data: bytes, *, authors: tuple[str, ...]) -> str:
@@ -136,20 +136,20 @@ def azure_approver(data: bytes, *, authors: tuple[str, ...]) -> str:
     ``authors`` are all names and ids of the one person who made the request. Raises UsageError if ``data`` is not Azure's list
     of approvals, and CannotRun if there is no valid approval.
     """
-    _known(authors)
+    _require_author_names(authors)
     hint = "save the response of /pipelines/approvals for one approval, with $expand=steps"
     try:
-        every = msgspec.json.decode(plain_utf8(data), type=_AzureApprovals).value
+        approvals = msgspec.json.decode(plain_utf8(data), type=_AzureApprovals).value
     except msgspec.MsgspecError as error:
         raise UsageError(f"the file is not Azure's list of approvals: {error}", hint=hint) from error
-    if len(every) != 1:
-        raise UsageError(f"Azure's list has {len(every)} approvals; expected one", hint=hint)
-    (approval,) = every
-    bad = [step for step in approval.steps if step.status == "rejected"]
-    if approval.status != "approved" or bad:
-        by = ", ".join(step.actual_approver.unique_name for step in bad if step.actual_approver)
+    if len(approvals) != 1:
+        raise UsageError(f"Azure's list has {len(approvals)} approvals; expected one", hint=hint)
+    (approval,) = approvals
+    rejections = [step for step in approval.steps if step.status == "rejected"]
+    if approval.status != "approved" or rejections:
+        by = ", ".join(step.actual_approver.unique_name for step in rejections if step.actual_approver)
         raise CannotRun(
-            f"the approval is {'rejected' if bad else approval.status}{f' by {by}' if by else ''}",
+            f"the approval is {'rejected' if rejections else approval.status}{f' by {by}' if by else ''}",
             hint="run the pipeline again to request a new approval",
         )
     people = [step.actual_approver for step in approval.steps if step.status == "approved" and step.actual_approver]
@@ -157,7 +157,7 @@ def azure_approver(data: bytes, *, authors: tuple[str, ...]) -> str:
         person.unique_name
         for person in people
         if person.unique_name.strip()
-        and not any(_same(name, author) for name in (person.unique_name, person.id) for author in authors)
+        and not any(_is_same_name(name, author) for name in (person.unique_name, person.id) for author in authors)
     ]
     if not others:
         raise CannotRun(
@@ -167,16 +167,16 @@ def azure_approver(data: bytes, *, authors: tuple[str, ...]) -> str:
     return others[-1]
 
 
-def _above(record: _Record, records: dict[str, _Record]) -> Iterator[_Record]:
+def _ancestors(record: _TimelineRecord, records: dict[str, _TimelineRecord]) -> Iterator[_TimelineRecord]:
     """Yield a timeline record's parent, grandparent and so on, stopping at a cycle."""
     seen = {record.id}
-    while (above := records.get(record.parent_id or "")) is not None and above.id not in seen:
-        seen.add(above.id)
-        yield above
-        record = above
+    while (parent := records.get(record.parent_id or "")) is not None and parent.id not in seen:
+        seen.add(parent.id)
+        yield parent
+        record = parent
 
 
-def _known(authors: tuple[str, ...]) -> None:
+def _require_author_names(authors: tuple[str, ...]) -> None:
     """Raise UsageError if an author's name is missing or empty, because self-approval could not be detected."""
     if not authors or not all(author.strip() for author in authors):
         raise UsageError(
@@ -184,11 +184,11 @@ def _known(authors: tuple[str, ...]) -> None:
         )
 
 
-def _logins(approvals: Iterable[_Approval], state: str) -> str:
+def _format_logins(approvals: Iterable[_GitHubApproval], state: str) -> str:
     """Return the comma-separated logins of the users whose review has this state."""
     return ", ".join(item.user.login for item in approvals if item.state == state)
 
 
-def _same(one: str, other: str) -> bool:
+def _is_same_name(name: str, other: str) -> bool:
     """Compare two user names, ignoring case and surrounding whitespace."""
-    return one.strip().casefold() == other.strip().casefold()
+    return name.strip().casefold() == other.strip().casefold()

@@ -7,11 +7,11 @@ from collections.abc import Iterator
 from typing import Final
 
 from meshkit_chaos.errors import Problem
-from meshkit_chaos.pipelines.definition import Definition, PipelineStep
+from meshkit_chaos.pipelines.definition import PipelineDefinition, PipelineStep
 from meshkit_chaos.pipelines.job_roles import (
-    calls_of,
-    place_of,
+    node_position,
     problem_at,
+    tool_calls,
 )
 from meshkit_chaos.pipelines.platforms.github import UPLOAD_PAGES
 from meshkit_chaos.pipelines.platforms.registry import PLATFORMS
@@ -19,22 +19,22 @@ from meshkit_chaos.pipelines.platforms.registry import PLATFORMS
 _ATTEMPT: Final = re.compile(r"attempt", re.IGNORECASE)
 
 
-def reused_artifact_names(definition: Definition) -> Iterator[Problem]:
+def reused_artifact_names(definition: PipelineDefinition) -> Iterator[Problem]:
     """Find artifacts whose name does not contain the number of the attempt."""
     platform = PLATFORMS[definition.platform]
     for job in definition.jobs:
-        if not any(calls_of(step) for step in job.steps):
+        if not any(tool_calls(step) for step in job.steps):
             continue
         for step in job.steps:
-            name = _published_as(step)
+            name = _single_use_artifact_name(step)
             if name is None or _ATTEMPT.search(name):
                 continue
             if hint := platform.unique_artifact_hint(definition, job, step, name):
                 message = f"a rerun cannot publish the artifact {name} again"
-                yield problem_at(definition, place_of(step.node), "name-used-twice", message, hint)
+                yield problem_at(definition, node_position(step.node), "name-used-twice", message, hint)
 
 
-def _published_as(step: PipelineStep) -> str | None:
+def _single_use_artifact_name(step: PipelineStep) -> str | None:
     """Return the name of the artifact that a step publishes, or None if it publishes none or may overwrite it."""
     uses, task = step.text("uses"), step.text("task")
     if uses.startswith("actions/upload-artifact@"):

@@ -16,45 +16,52 @@ from meshkit_chaos.report.text_escaping import one_line, truncate
 from meshkit_chaos.report.wording import URGENCY, VERDICT_LABELS
 from meshkit_chaos.text_formatting import format_count
 
-MOST: Final = 10
-SUMMARY_BYTES: Final = 1_000_000
+MAX_ANNOTATIONS: Final = 10
+MAX_SUMMARY_BYTES: Final = 1_000_000
 """GitHub drops a whole summary above 1 MiB."""
-_LONGEST: Final = 1_000
+_MAX_TEXT_LENGTH: Final = 1_000
 
 
-def announcements(invocation: InvocationVerdict, *, to: str) -> str:
+def format_annotations(invocation: InvocationVerdict, *, platform: str) -> str:
     """Return CI log lines with an error for each scenario that did not pass and a warning for each flaky pass.
 
     A clean pass produces no lines. An invocation that did not pass always produces at least one error.
     """
-    line = PLATFORMS[to].annotation
-    return "".join(f"{line(level, truncate(one_line(text), _LONGEST))}\n" for level, text in _said(invocation))
+    line = PLATFORMS[platform].annotation
+    return "".join(
+        f"{line(level, truncate(one_line(text), _MAX_TEXT_LENGTH))}\n" for level, text in _collect_annotations(invocation)
+    )
 
 
-def _said(invocation: InvocationVerdict) -> Iterator[tuple[Level, str]]:
+def _collect_annotations(invocation: InvocationVerdict) -> Iterator[tuple[Level, str]]:
     """Yield the level and text of each annotation for an invocation, with the most urgent errors first."""
-    wrong = sorted((item for item in invocation.scenarios if item.verdict != "pass"), key=lambda item: URGENCY[item.verdict])
-    texts = [_told(item) for item in wrong]
+    not_passed = sorted(
+        (item for item in invocation.scenarios if item.verdict != "pass"), key=lambda item: URGENCY[item.verdict]
+    )
+    texts = [_describe_scenario(item) for item in not_passed]
     if invocation.environment == "dirty":
         texts.insert(0, "The environment was left dirty: a fault may still be active")
     if not texts and invocation.verdict != "pass":
         texts = [f"{VERDICT_LABELS[invocation.verdict]}: {invocation.sentence}"]
-    yield from (("error", text) for text in _within(texts))
+    yield from (("error", text) for text in _limit_annotations(texts))
     flaky = [
         f"{item.scenario} passed, but some of its runs failed"
         for item in invocation.scenarios
         if item.flaky and item.verdict == "pass"
     ]
-    yield from (("warning", text) for text in _within(flaky))
+    yield from (("warning", text) for text in _limit_annotations(flaky))
 
 
-def _told(item: Repetition) -> str:
+def _describe_scenario(result: Repetition) -> str:
     """Return one line with a scenario's verdict, id and explanation."""
-    return f"{VERDICT_LABELS[item.verdict]}: {item.scenario}: {item.sentence}"
+    return f"{VERDICT_LABELS[result.verdict]}: {result.scenario}: {result.sentence}"
 
 
-def _within(texts: list[str]) -> list[str]:
+def _limit_annotations(texts: list[str]) -> list[str]:
     """Cut the texts to the number that CI shows, replacing the last with a count of the omitted scenarios."""
-    if len(texts) <= MOST:
+    if len(texts) <= MAX_ANNOTATIONS:
         return texts
-    return [*texts[: MOST - 1], f"and {format_count(len(texts) - MOST + 1, 'more scenario')}: see the summary"]
+    return [
+        *texts[: MAX_ANNOTATIONS - 1],
+        f"and {format_count(len(texts) - MAX_ANNOTATIONS + 1, 'more scenario')}: see the summary",
+    ]

@@ -15,11 +15,13 @@ from meshkit_chaos.config.strict_model import StrictModel
 from meshkit_chaos.config.validation import LoadResult, make_load_result, merge_with_yaml_problems, validate_against_model
 from meshkit_chaos.config.yaml_nodes import parse_yaml
 from meshkit_chaos.pipelines.platforms.registry import PLATFORMS
-from meshkit_chaos.pipelines.settings import Cluster, is_path, is_runner
+from meshkit_chaos.pipelines.settings import Cluster, is_repository_path, is_runner_label
 
-MOST_CLUSTERS: Final = 250
+MAX_CLUSTERS: Final = 250
 """GitHub allows 256 jobs in a matrix and Azure 256 in a stage, and the nightly pipeline needs a few itself."""
-_RESERVED: Final = re.compile(r"GITHUB_.*|CLUSTER|ENVIRONMENT|NIGHT|PATH|REPEATS|SCENARIOS|SEED|SHARD|TRIGGER", re.IGNORECASE)
+_RESERVED_VARIABLES: Final = re.compile(
+    r"GITHUB_.*|CLUSTER|ENVIRONMENT|NIGHT|PATH|REPEATS|SCENARIOS|SEED|SHARD|TRIGGER", re.IGNORECASE
+)
 
 
 class ClusterText(StrictModel):
@@ -44,7 +46,7 @@ class MatrixText(StrictModel):
     """The clusters that a nightly run covers."""
 
     version: Version = required_key("The version of the file format.", examples=[1])
-    clusters: Annotated[list[ClusterText], Field(min_length=1, max_length=MOST_CLUSTERS)] = required_key(
+    clusters: Annotated[list[ClusterText], Field(min_length=1, max_length=MAX_CLUSTERS)] = required_key(
         "The clusters. Each gets its own job."
     )
 
@@ -58,12 +60,12 @@ def load_matrix(data: bytes, *, path: str, platform: str | None = None) -> LoadR
     findings = ProblemCollector(path, composed.root)
     clusters = None
     if text is not None:
-        _lint(text.clusters, platform, at=Location(findings, ("clusters",)))
-        clusters = tuple(map(_cluster, text.clusters))
+        _lint_clusters(text.clusters, platform, at=Location(findings, ("clusters",)))
+        clusters = tuple(map(_build_cluster, text.clusters))
     return make_load_result(clusters, merge_with_yaml_problems(composed, (*problems, *findings.problems)))
 
 
-def _cluster(text: ClusterText) -> Cluster:
+def _build_cluster(text: ClusterText) -> Cluster:
     return Cluster(
         id=text.id,
         environment=text.environment,
@@ -73,23 +75,23 @@ def _cluster(text: ClusterText) -> Cluster:
     )
 
 
-def _lint(clusters: list[ClusterText], platform: str | None, *, at: Location) -> None:
+def _lint_clusters(clusters: list[ClusterText], platform: str | None, *, at: Location) -> None:
     """Report duplicate cluster ids, and invalid environment paths, runner labels and secret names."""
-    files = {name for one in clusters for name in one.secret_files or ()}
+    files = {name for cluster in clusters for name in cluster.secret_files or ()}
     lines: dict[str, int] = {}
-    for number, one in enumerate(clusters):
+    for number, cluster in enumerate(clusters):
         here = at.child(number)
-        if one.id in lines:
+        if cluster.id in lines:
             here.child("id").report(
-                "MC110", f"the cluster {one.id} is already defined on line {lines[one.id]}", hint="rename one"
+                "MC110", f"the cluster {cluster.id} is already defined on line {lines[cluster.id]}", hint="rename one"
             )
-        lines.setdefault(one.id, here.line)
-        if not is_path(one.environment):
-            message = f"{one.environment!r} is not a plain path inside the repository"
+        lines.setdefault(cluster.id, here.line)
+        if not is_repository_path(cluster.environment):
+            message = f"{cluster.environment!r} is not a plain path inside the repository"
             here.child("environment").report("MC014", message, hint="use only letters, digits, `_`, `-`, `.` and `/`")
-        _lint_runner(one.runs_on or [], platform, at=here.child("runs_on"))
-        _lint_secrets(one.secrets or [], files=files, at=here.child("secrets"))
-        _lint_secrets(one.secret_files or [], files=set(), at=here.child("secret_files"))
+        _lint_runner(cluster.runs_on or [], platform, at=here.child("runs_on"))
+        _lint_secrets(cluster.secrets or [], files=files, at=here.child("secrets"))
+        _lint_secrets(cluster.secret_files or [], files=set(), at=here.child("secret_files"))
 
 
 def _lint_runner(labels: list[str], platform: str | None, *, at: Location) -> None:
@@ -97,7 +99,7 @@ def _lint_runner(labels: list[str], platform: str | None, *, at: Location) -> No
     if platform and len(labels) > 1 and (hint := PLATFORMS[platform].single_runner_hint):
         at.report("MC014", f"{len(labels)} pools are listed", hint=hint)
     for number, label in enumerate(labels):
-        if not is_runner(label):
+        if not is_runner_label(label):
             message = f"{label!r} cannot be used in a pipeline"
             at.child(number).report("MC016", message, hint="use only letters, digits, `_`, `-` and `.`")
 
@@ -105,7 +107,7 @@ def _lint_runner(labels: list[str], platform: str | None, *, at: Location) -> No
 def _lint_secrets(names: list[str], *, files: set[str], at: Location) -> None:
     """Report secret names that the generated pipelines reserve, or that are also used for secret ``files``."""
     for number, name in enumerate(names):
-        if _RESERVED.fullmatch(name):
+        if _RESERVED_VARIABLES.fullmatch(name):
             at.child(number).report(
                 "MC016", f"the variable {name} is reserved by the generated pipelines", hint="rename the secret"
             )

@@ -26,11 +26,11 @@ class PipelineStep:
 
     def child(self, *parts: str) -> YamlNode | None:
         """Return the YAML node at this path of keys within the step, or None."""
-        return below(self.node, *parts)
+        return node_at(self.node, *parts)
 
     def text(self, *parts: str) -> str:
         """Return the scalar at this path of keys within the step as text, or an empty string."""
-        return text_of(self.child(*parts))
+        return scalar_text(self.child(*parts))
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -43,16 +43,16 @@ class Job:
 
     id: str
     node: YamlNode
-    place: tuple[int, int]
+    position: tuple[int, int]
     steps: tuple[PipelineStep, ...]
     needs: tuple[str, ...] = ()
     condition: YamlNode | None = None
-    tolerant: YamlNode | None = None
+    continue_on_error: YamlNode | None = None
     calls_gate: bool = False
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Definition:
+class PipelineDefinition:
     """A parsed pipeline file.
 
     ``lines`` is the file's text, for finding positions inside scripts. ``enterprise`` is set if one of the files checked with
@@ -72,25 +72,25 @@ class Definition:
         return (step for job in self.jobs for step in job.steps)
 
 
-def below(node: YamlNode | None, *parts: str) -> YamlNode | None:
+def node_at(node: YamlNode | None, *keys: str) -> YamlNode | None:
     """Return the YAML node at a path of keys below ``node``, or None if there is none."""
-    for part in parts:
-        node = node.child(part) if node is not None else None
+    for key in keys:
+        node = node.child(key) if node is not None else None
     return node
 
 
-def text_of(node: YamlNode | None) -> str:
+def scalar_text(node: YamlNode | None) -> str:
     """Return a scalar YAML node as text, or an empty string if the node is missing, null or a collection."""
     if node is None or node.data is None or isinstance(node.data, dict | list):
         return ""
     return {True: "true", False: "false"}.get(node.data, str(node.data)) if isinstance(node.data, bool) else str(node.data)
 
 
-def items_of(node: YamlNode | None) -> tuple[YamlNode, ...]:
+def list_items(node: YamlNode | None) -> tuple[YamlNode, ...]:
     """Return the items of a YAML list, or an empty tuple if the node is not a list."""
     return tuple(node.children) if node is not None and isinstance(node.children, list) else ()
 
 
-def names_in(node: YamlNode | None) -> tuple[str, ...]:
+def scalar_or_list(node: YamlNode | None) -> tuple[str, ...]:
     """Return the values of a YAML node that is either one scalar (``needs: a``) or a list (``needs: [a, b]``)."""
-    return tuple(text_of(item) for item in items_of(node)) or ((text_of(node),) if text_of(node) else ())
+    return tuple(scalar_text(item) for item in list_items(node)) or ((scalar_text(node),) if scalar_text(node) else ())

@@ -12,109 +12,113 @@ from typing import Final
 
 from meshkit_chaos.errors import Problem
 from meshkit_chaos.pipelines.artifact_names import reused_artifact_names
-from meshkit_chaos.pipelines.definition import Definition, Job, PipelineStep, text_of
+from meshkit_chaos.pipelines.definition import Job, PipelineDefinition, PipelineStep, scalar_text
 from meshkit_chaos.pipelines.job_roles import (
     ALWAYS,
-    DEPLOYS,
+    DASHBOARD_EXPORT,
+    DEPLOY_PAGES,
     EVEN_AFTER_FAILURE,
-    EXPORT,
     always_runs,
-    calls_of,
-    does,
+    has_critical_call,
     is_gate,
-    judges,
-    only_keeps,
-    only_shows,
-    only_tells,
-    place_inside,
-    place_of,
+    node_position,
+    only_exports_dashboard,
+    only_notifies,
+    only_stores_history,
+    position_in_script,
     problem_at,
-    tells,
+    runs_command,
+    sends_notifications,
+    tool_calls,
 )
 from meshkit_chaos.pipelines.platforms.registry import PLATFORMS
-from meshkit_chaos.pipelines.script_exit_codes import swallowed
-from meshkit_chaos.pipelines.untrusted_code import foreign_code
+from meshkit_chaos.pipelines.script_exit_codes import find_swallowed_failures
+from meshkit_chaos.pipelines.untrusted_code import find_untrusted_code
 
-_KEEPERS: Final = ("actions/upload-artifact", "PublishPipelineArtifact", "PublishBuildArtifacts", "PublishTestResults")
+_UPLOAD_STEPS: Final = ("actions/upload-artifact", "PublishPipelineArtifact", "PublishBuildArtifacts", "PublishTestResults")
 
 
-def runs_chaos(definition: Definition) -> bool:
+def uses_meshkit_chaos(definition: PipelineDefinition) -> bool:
     """Return whether the pipeline file calls ``meshkit-chaos`` directly or has a gate job."""
-    return any(calls_of(step) for step in definition.steps()) or any(is_gate(job) for job in definition.jobs)
+    return any(tool_calls(step) for step in definition.steps()) or any(is_gate(job) for job in definition.jobs)
 
 
-def false_greens(definition: Definition) -> tuple[Problem, ...]:
+def find_pipeline_problems(definition: PipelineDefinition) -> tuple[Problem, ...]:
     """Run all checks on a pipeline file, and return the problems in file order.
 
     The checks find places that hide a failure or that let untrusted code run.
     """
     found = [
-        *_tolerated(definition),
-        *_missing_results(definition),
-        *_skipped_gates(definition),
-        *_ignored_gates(definition),
-        *_not_always(definition),
-        *_not_told(definition),
-        *_not_shown(definition),
+        *_find_tolerated_failures(definition),
+        *_find_tolerated_missing_results(definition),
+        *_find_skippable_gates(definition),
+        *_find_ignored_gates(definition),
+        *_find_skipped_cleanup(definition),
+        *_find_skipped_notifications(definition),
+        *_find_skipped_dashboards(definition),
         *reused_artifact_names(definition),
-        *PLATFORMS[definition.platform].own_problems(definition),
-        *foreign_code(definition),
+        *PLATFORMS[definition.platform].find_specific_problems(definition),
+        *find_untrusted_code(definition),
     ]
     return tuple(sorted(set(found), key=lambda problem: (problem.line, problem.column, problem.rule)))
 
 
-def _tolerated(definition: Definition) -> Iterator[Problem]:
+def _find_tolerated_failures(definition: PipelineDefinition) -> Iterator[Problem]:
     """Find jobs and steps that run scenarios or the gate, but whose failure does not fail the pipeline."""
     key = PLATFORMS[definition.platform].tolerance_key
     for job in definition.jobs:
-        judging = [step for step in job.steps if judges(step)]
-        tolerant = job.tolerant is not None and text_of(job.tolerant) != "false" and not only_shows(job)
-        if (judging or is_gate(job)) and job.tolerant is not None and tolerant:
+        critical_steps = [step for step in job.steps if has_critical_call(step)]
+        tolerant = (
+            job.continue_on_error is not None
+            and scalar_text(job.continue_on_error) != "false"
+            and not only_exports_dashboard(job)
+        )
+        if (critical_steps or is_gate(job)) and job.continue_on_error is not None and tolerant:
             yield problem_at(
                 definition,
-                place_of(job.tolerant),
+                node_position(job.continue_on_error),
                 "failure-tolerated",
                 f"`{key}` hides the failure of a job that runs scenarios or the gate",
                 "remove it",
             )
-        for step in judging:
+        for step in critical_steps:
             flag = step.child(key)
-            if flag is not None and text_of(flag) != "false":
+            if flag is not None and scalar_text(flag) != "false":
                 yield problem_at(
                     definition,
-                    place_of(flag),
+                    node_position(flag),
                     "failure-tolerated",
                     f"`{key}` hides the failure of a step that runs scenarios or the gate",
                     "remove it",
                 )
-            yield from _swallowed(definition, step)
+            yield from _find_swallowed_exit_codes(definition, step)
 
 
-def _swallowed(definition: Definition, step: PipelineStep) -> Iterator[Problem]:
+def _find_swallowed_exit_codes(definition: PipelineDefinition, step: PipelineStep) -> Iterator[Problem]:
     """Find calls of ``meshkit-chaos`` whose failure the step's shell script hides."""
     assert step.script is not None
     shell = step.shell.split(" ")[0]
     if shell not in ("", "bash", "sh"):
         return
     errexit, pipefail = PLATFORMS[definition.platform].shell_options(step)
-    for found in swallowed(text_of(step.script), errexit=errexit, pipefail=pipefail):
+    for found in find_swallowed_failures(scalar_text(step.script), errexit=errexit, pipefail=pipefail):
         written = found.call.line.text[found.call.start :].split("  ")[0].rstrip()
-        place = place_inside(
+        position = position_in_script(
             definition, step.script, f"meshkit-chaos {found.call.words}".rstrip() if found.call.words else written
         )
         yield problem_at(
-            definition, place, "failure-tolerated", f"`meshkit-chaos {found.call.words}`: {found.how}", found.instead
+            definition, position, "failure-tolerated", f"`meshkit-chaos {found.call.words}`: {found.explanation}", found.fix
         )
 
 
-def _missing_results(definition: Definition) -> Iterator[Problem]:
+def _find_tolerated_missing_results(definition: PipelineDefinition) -> Iterator[Problem]:
     """Find upload and publish steps that succeed although result files are missing or tests failed."""
     for step in definition.steps():
         uses, task = step.text("uses"), step.text("task")
         if uses.startswith("actions/upload-artifact@") and step.text("with", "if-no-files-found") != "error":
             yield problem_at(
                 definition,
-                place_of(step.child("with", "if-no-files-found") or step.node),
+                node_position(step.child("with", "if-no-files-found") or step.node),
                 "missing-results-tolerated",
                 "the upload only warns if there are no result files",
                 "with: if-no-files-found: error",
@@ -124,142 +128,167 @@ def _missing_results(definition: Definition) -> Iterator[Problem]:
                 if step.text("inputs", name).lower() != "true":
                     yield problem_at(
                         definition,
-                        place_of(step.child("inputs", name) or step.node),
+                        node_position(step.child("inputs", name) or step.node),
                         "missing-results-tolerated",
                         f"without `{name}: true`, publishing test results does not fail the job",
                         f"inputs: {name}: true",
                     )
 
 
-def _skipped_gates(definition: Definition) -> Iterator[Problem]:
+def _find_skippable_gates(definition: PipelineDefinition) -> Iterator[Problem]:
     """Find gate jobs and gate steps that a condition or an earlier failure can skip."""
-    word = PLATFORMS[definition.platform].condition_key
+    key = PLATFORMS[definition.platform].condition_key
     for job in definition.jobs:
         if not is_gate(job):
             continue
         if job.condition is not None and not always_runs(job.condition):
             yield problem_at(
-                definition, place_of(job.condition), "gate-skipped", f"`{word}` can skip the gate", f"{word}: always()"
+                definition, node_position(job.condition), "gate-skipped", f"`{key}` can skip the gate", f"{key}: always()"
             )
         elif job.condition is None and job.needs:
             yield problem_at(
                 definition,
-                job.place,
+                job.position,
                 "gate-skipped",
                 f"the gate needs {', '.join(job.needs)}, so it is skipped when one of them fails",
-                f"{word}: always()",
+                f"{key}: always()",
             )
         for step in job.steps:
-            condition = step.child(word)
+            condition = step.child(key)
             if (
                 condition is not None
-                and any(call.does("gate check") for call in calls_of(step))
-                and not ALWAYS.search(text_of(condition))
+                and any(call.is_command("gate check") for call in tool_calls(step))
+                and not ALWAYS.search(scalar_text(condition))
             ):
                 yield problem_at(
-                    definition, place_of(condition), "gate-skipped", f"`{word}` can skip the gate's step", "remove it"
+                    definition, node_position(condition), "gate-skipped", f"`{key}` can skip the gate's step", "remove it"
                 )
 
 
-def _ignored_gates(definition: Definition) -> Iterator[Problem]:
+def _find_ignored_gates(definition: PipelineDefinition) -> Iterator[Problem]:
     """Find jobs that depend on a gate but can run even if it did not open."""
     gates = {job.id: job for job in definition.jobs if is_gate(job)}
     for job in definition.jobs:
-        asked = gates.keys() & set(job.needs)
-        if not asked or job.condition is None or is_gate(job) or only_tells(job) or only_shows(job) or only_keeps(job):
+        needed_gates = gates.keys() & set(job.needs)
+        if (
+            not needed_gates
+            or job.condition is None
+            or is_gate(job)
+            or only_notifies(job)
+            or only_exports_dashboard(job)
+            or only_stores_history(job)
+        ):
             continue
-        text = text_of(job.condition)
+        text = scalar_text(job.condition)
         if not EVEN_AFTER_FAILURE.search(text) and "failure()" not in text:
             continue
         platform = PLATFORMS[definition.platform]
         hint = platform.release_condition(job, gates)
-        if not all(re.search(rf"\b(?:needs|dependencies)\.{re.escape(gate)}\.result\b", text) for gate in asked):
-            told = f"{job.id} runs regardless of the result of {', '.join(sorted(asked))}"
-            yield problem_at(definition, place_of(job.condition), "gate-ignored", told, hint)
-        elif not all(f"needs.{gate}.outputs.open" in text for gate in asked if platform.can_succeed_undecided(gates[gate])):
-            told = f"{job.id} also runs when {min(asked)} did not reach a decision"
-            yield problem_at(definition, place_of(job.condition), "gate-ignored", told, hint)
+        if not all(re.search(rf"\b(?:needs|dependencies)\.{re.escape(gate)}\.result\b", text) for gate in needed_gates):
+            message = f"{job.id} runs regardless of the result of {', '.join(sorted(needed_gates))}"
+            yield problem_at(definition, node_position(job.condition), "gate-ignored", message, hint)
+        elif not all(
+            f"needs.{gate}.outputs.open" in text for gate in needed_gates if platform.can_succeed_undecided(gates[gate])
+        ):
+            message = f"{job.id} also runs when {min(needed_gates)} did not reach a decision"
+            yield problem_at(definition, node_position(job.condition), "gate-ignored", message, hint)
 
 
-def _not_always(definition: Definition) -> Iterator[Problem]:
+def _find_skipped_cleanup(definition: PipelineDefinition) -> Iterator[Problem]:
     """Find jobs that run scenarios but do not always roll back faults and upload results afterwards."""
-    word = PLATFORMS[definition.platform].condition_key
+    key = PLATFORMS[definition.platform].condition_key
     for job in definition.jobs:
-        running = [step for step in job.steps if any(call.does("run") for call in calls_of(step))]
+        running = [step for step in job.steps if any(call.is_command("run") for call in tool_calls(step))]
         if not running:
             continue
         later = job.steps[job.steps.index(running[0]) + 1 :]
-        if not any(call.does("recover") for step in later for call in calls_of(step)):
+        if not any(call.is_command("recover") for step in later for call in tool_calls(step)):
             yield problem_at(
                 definition,
-                place_of(running[0].node),
+                node_position(running[0].node),
                 "not-always",
                 "no later step rolls back the faults of a run that was killed",
-                f"a step with `{word}: always()` that runs `meshkit-chaos recover OUT`",
+                f"a step with `{key}: always()` that runs `meshkit-chaos recover OUT`",
             )
         for step in later:
-            if _keeps(step) and not ALWAYS.search(step.text(word)):
-                what = "undoing" if any(call.does("recover") for call in calls_of(step)) else "storing or publishing results"
+            if _is_cleanup_step(step) and not ALWAYS.search(step.text(key)):
+                what = (
+                    "undoing"
+                    if any(call.is_command("recover") for call in tool_calls(step))
+                    else "storing or publishing results"
+                )
                 yield problem_at(
                     definition,
-                    place_of(step.child(word) or step.node),
+                    node_position(step.child(key) or step.node),
                     "not-always",
                     f"{what} is skipped after a failure or a cancellation",
-                    f"{word}: always()",
+                    f"{key}: always()",
                 )
 
 
-def _not_told(definition: Definition) -> Iterator[Problem]:
+def _find_skipped_notifications(definition: PipelineDefinition) -> Iterator[Problem]:
     """Find notification jobs that are skipped when the job that they should report on fails.
 
     A condition that allows failure but adds other requirements is accepted as the author's choice, because results that are not
     stored need no notification.
     """
-    word = PLATFORMS[definition.platform].condition_key
+    key = PLATFORMS[definition.platform].condition_key
     for job in definition.jobs:
-        if not tells(job) or text_of(job.node.child("template")):
+        if not sends_notifications(job) or scalar_text(job.node.child("template")):
             continue  # Azure's template has its own condition
-        hint = f"{word}: always()"
+        hint = f"{key}: always()"
         if job.condition is None and job.needs:
-            told = f"no notification is sent when {', '.join(job.needs)} fails"
-            yield problem_at(definition, job.place, "not-told", told, hint)
-        elif job.condition is not None and not EVEN_AFTER_FAILURE.search(text_of(job.condition)):
-            told = f"`{word}` prevents notifications after a failure"
-            yield problem_at(definition, place_of(job.condition), "not-told", told, hint)
-        yield from _told_behind_a_failure(definition, job, word)
+            message = f"no notification is sent when {', '.join(job.needs)} fails"
+            yield problem_at(definition, job.position, "not-told", message, hint)
+        elif job.condition is not None and not EVEN_AFTER_FAILURE.search(scalar_text(job.condition)):
+            message = f"`{key}` prevents notifications after a failure"
+            yield problem_at(definition, node_position(job.condition), "not-told", message, hint)
+        yield from _find_skipped_notify_steps(definition, job, key)
 
 
-def _told_behind_a_failure(definition: Definition, job: Job, word: str) -> Iterator[Problem]:
+def _find_skipped_notify_steps(definition: PipelineDefinition, job: Job, condition_key: str) -> Iterator[Problem]:
     """Find ``notify send`` steps that are skipped when an earlier ``meshkit-chaos`` step of the same job fails."""
-    judged = False
+    can_have_failed = False
     for step in job.steps:
-        every = calls_of(step)
-        if judged and any(call.does("notify send") for call in every) and not ALWAYS.search(step.text(word)):
-            told = "no notification is sent when an earlier step fails"
-            yield problem_at(definition, place_of(step.child(word) or step.node), "not-told", told, f"{word}: always()")
-        judged = judged or any(call.does("run", "gate check", "history import", "pipelines publish") for call in every)
+        step_calls = tool_calls(step)
+        if (
+            can_have_failed
+            and any(call.is_command("notify send") for call in step_calls)
+            and not ALWAYS.search(step.text(condition_key))
+        ):
+            message = "no notification is sent when an earlier step fails"
+            yield problem_at(
+                definition,
+                node_position(step.child(condition_key) or step.node),
+                "not-told",
+                message,
+                f"{condition_key}: always()",
+            )
+        can_have_failed = can_have_failed or any(
+            call.is_command("run", "gate check", "history import", "pipelines publish") for call in step_calls
+        )
 
 
-def _not_shown(definition: Definition) -> Iterator[Problem]:
+def _find_skipped_dashboards(definition: PipelineDefinition) -> Iterator[Problem]:
     """Find jobs that export or deploy the dashboard, but are skipped when a job that they depend on fails."""
-    word = PLATFORMS[definition.platform].condition_key
-    exporting = {job.id for job in definition.jobs if does(job, EXPORT)}
+    key = PLATFORMS[definition.platform].condition_key
+    exporting = {job.id for job in definition.jobs if runs_command(job, DASHBOARD_EXPORT)}
     for job in definition.jobs:
-        deploys = any(step.text("uses").startswith(DEPLOYS) for step in job.steps) and exporting & set(job.needs)
+        deploys = any(step.text("uses").startswith(DEPLOY_PAGES) for step in job.steps) and exporting & set(job.needs)
         if not job.needs or not (job.id in exporting or deploys):
             continue
-        place = job.place if job.condition is None else place_of(job.condition)
-        if job.condition is None or not EVEN_AFTER_FAILURE.search(text_of(job.condition)):
-            problem = f"the dashboard is not updated when {', '.join(job.needs)} fails"
+        position = job.position if job.condition is None else node_position(job.condition)
+        if job.condition is None or not EVEN_AFTER_FAILURE.search(scalar_text(job.condition)):
+            message = f"the dashboard is not updated when {', '.join(job.needs)} fails"
             also = " && needs." + job.needs[0] + ".result == 'success'" if deploys else ""
-            yield problem_at(definition, place, "not-shown", problem, f"{word}: always(){also}")
+            yield problem_at(definition, position, "not-shown", message, f"{key}: always(){also}")
 
 
-def _keeps(step: PipelineStep) -> bool:
+def _is_cleanup_step(step: PipelineStep) -> bool:
     """Return whether a step uploads or publishes results, or runs ``recover``."""
     named = step.text("uses") or step.text("task")
     return (
-        named.startswith(_KEEPERS)
+        named.startswith(_UPLOAD_STEPS)
         or step.child("publish") is not None
-        or any(call.does("recover", "pipelines publish") for call in calls_of(step))
+        or any(call.is_command("recover", "pipelines publish") for call in tool_calls(step))
     )

@@ -20,24 +20,24 @@ if TYPE_CHECKING:
     from jinja2 import Environment
 
 
-def definitions(platform: str, settings: PipelineSettings) -> dict[str, str]:
+def render_pipeline_files(platform: str, settings: PipelineSettings) -> dict[str, str]:
     """Return the text of every generated file for a CI platform, by its path from the repository's root."""
-    environment = _environment()
+    environment = _jinja_environment()
     ci = PLATFORMS[platform]
-    places = {
+    paths = {
         **ci.templates,
         **(ci.notification_templates if settings.routes else {}),
         **(ci.comparison_templates if settings.compare else {}),
     }
     return {
-        place: environment.get_template(f"{platform}/{name}").render(
-            settings=settings, pin=PINS, install=settings.install or _to_fill_in(places["setup.yml.j2"])
+        path: environment.get_template(f"{platform}/{name}").render(
+            settings=settings, pin=PINS, install=settings.install or _install_placeholder(paths["setup.yml.j2"])
         )
-        for name, place in places.items()
+        for name, path in paths.items()
     }
 
 
-def _to_fill_in(place: str) -> tuple[str, ...]:
+def _install_placeholder(setup_path: str) -> tuple[str, ...]:
     """Return shell lines for when no install command was given, which fail and explain what to add to the file."""
     return (
         (
@@ -47,13 +47,17 @@ def _to_fill_in(place: str) -> tuple[str, ...]:
         "#   a commit:          python -m pip install 'meshkit-chaos[lab] @ git+https://HOST/OWNER/REPOSITORY@COMMIT'",
         "#   a wheel:           python -m pip install 'meshkit-chaos[lab] @ https://HOST/NAME.whl#sha256=DIGEST'",
         f"#   your own index:    python -m pip install --index-url https://HOST/simple 'meshkit-chaos[lab]=={__version__}'",
-        f"echo 'No command to install meshkit-chaos is configured: add it to {place}, or use pipelines init --install' >&2",
+        (
+            f"echo 'No command to install meshkit-chaos is configured: add it to {setup_path}, or use "
+            "pipelines init --install' "
+            ">&2"
+        ),
         "exit 1",
     )
 
 
 @cache
-def _environment() -> Environment:
+def _jinja_environment() -> Environment:
     """Return the cached Jinja environment with the pipeline templates of all platforms."""
     from jinja2 import DictLoader, Environment, StrictUndefined  # noqa: PLC0415  # start-up time
 
@@ -78,10 +82,10 @@ def _environment() -> Environment:
         lstrip_blocks=True,
         keep_trailing_newline=True,
     )
-    environment.filters["quoted"] = _quoted
+    environment.filters["quoted"] = _quote_yaml
     return environment
 
 
-def _quoted(value: object) -> str:
+def _quote_yaml(value: object) -> str:
     """Format a value as one line of YAML, by writing it as JSON."""
     return json.dumps(value, ensure_ascii=False)

@@ -16,24 +16,24 @@ from meshkit_chaos.errors import CannotRun
 from meshkit_chaos.journal import events as ev
 from meshkit_chaos.journal.store import JOURNAL, SAMPLES
 
-ASIDE: Final = ".leaked"
+QUARANTINE_SUFFIX: Final = ".leaked"
 
 
-def withhold(out: Path, results: Results) -> tuple[str, ...]:
+def withhold_leaked_files(out: Path, results: Results) -> tuple[str, ...]:
     """Replace each result file that contains a leaked secret with a notice, and return a sentence for each.
 
     If a file cannot be replaced, move the whole directory and raise CannotRun with its new location.
     """
-    told = []
+    messages = []
     for folder, record in zip(results.folders, results.records, strict=True):
         for leaked in dict.fromkeys(event for _, event in record.of(ev.SecretLeaked)) if record is not None else ():
-            if not _replaced(folder, leaked):
-                raise _put_aside(out, leaked)
-            told.append(f"{folder.relative_to(out) / leaked.file} is withheld: the secret {leaked.secret} leaked into it")
-    return tuple(told)
+            if not _replace_with_notice(folder, leaked):
+                raise _quarantine_results(out, leaked)
+            messages.append(f"{folder.relative_to(out) / leaked.file} is withheld: the secret {leaked.secret} leaked into it")
+    return tuple(messages)
 
 
-def _replaced(folder: Path, leaked: ev.SecretLeaked) -> bool:
+def _replace_with_notice(folder: Path, leaked: ev.SecretLeaked) -> bool:
     """Overwrite the file that a secret leaked into with a notice, and return whether that succeeded.
 
     The journal, the samples and files outside the run's directory are never overwritten.
@@ -49,15 +49,15 @@ def _replaced(folder: Path, leaked: ev.SecretLeaked) -> bool:
     return True
 
 
-def _put_aside(out: Path, leaked: ev.SecretLeaked) -> CannotRun:
+def _quarantine_results(out: Path, leaked: ev.SecretLeaked) -> CannotRun:
     """Rename the results directory so that it is not uploaded, and return the error for the caller to raise."""
-    aside = out.with_name(out.name + ASIDE)
+    destination = out.with_name(out.name + QUARANTINE_SUFFIX)
     try:
-        out.rename(aside)
+        out.rename(destination)
     except OSError as error:
         where = f"and {out} could not be moved away ({error.strerror}), so do not upload it"
     else:
-        where = f"so nothing is published; the directory was moved to {aside}"
+        where = f"so nothing is published; the directory was moved to {destination}"
     return CannotRun(
         f"the secret {leaked.secret} leaked into {leaked.file}, {where}",
         hint="rotate the secret, stop the members from printing or serving it, and delete that directory",

@@ -6,21 +6,21 @@ from typing import Final
 
 from meshkit_chaos.config.yaml_nodes import parse_yaml
 from meshkit_chaos.errors import DocumentError, Problem
-from meshkit_chaos.pipelines.definition import Definition
+from meshkit_chaos.pipelines.definition import PipelineDefinition
 from meshkit_chaos.pipelines.platforms.registry import PLATFORMS
 from meshkit_chaos.text_files import plain_utf8
 
-_FINE_HERE: Final = {"MC007", "MC008"}
+_IGNORED_RULES: Final = {"MC007", "MC008"}
 """YAML rules that apply only to our own files: a key without a value, and a comment such as ``#v4``."""
 
 
-def read_definition(data: bytes, *, path: str) -> Definition:
+def read_definition(data: bytes, *, path: str) -> PipelineDefinition:
     """Parse a GitHub or Azure pipeline file. Raises DocumentError if it is invalid YAML or not a pipeline."""
     composed = parse_yaml(data, path=path)
-    wrong = tuple(problem for problem in composed.problems if problem.rule not in _FINE_HERE)
+    problems = tuple(problem for problem in composed.problems if problem.rule not in _IGNORED_RULES)
     root = composed.root
-    if root is None or any(not _repeats_expression(problem) for problem in wrong):
-        raise DocumentError(wrong)
+    if root is None or any(not _is_repeated_expression_key(problem) for problem in problems):
+        raise DocumentError(problems)
     lines = tuple(plain_utf8(data).decode("utf-8").split("\n"))
     for platform in PLATFORMS.values() if isinstance(root.data, dict) else ():
         if definition := platform.parse(root, path=path, lines=lines):
@@ -39,6 +39,6 @@ def read_definition(data: bytes, *, path: str) -> Definition:
     )
 
 
-def _repeats_expression(problem: Problem) -> bool:
+def _is_repeated_expression_key(problem: Problem) -> bool:
     """Return whether a problem is a duplicate ``${{ … }}`` key, which Azure allows within one mapping."""
     return problem.rule == "MC002" and "'${{" in problem.message

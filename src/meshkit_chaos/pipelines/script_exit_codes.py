@@ -12,18 +12,18 @@ from dataclasses import dataclass
 from typing import Final
 
 _CALL: Final = re.compile(r"(?:\bmeshkit-chaos|\bpython3? (?:-\w+ )*-m meshkit_chaos)\s+(?!@)(?P<words>[^|&;<>)\"'$]*)")
-_JUDGES: Final = re.compile(
+_CRITICAL_COMMANDS: Final = re.compile(
     r"(?:run|compare|judge|report|test|lint|plan|recover|gate (?:check|self-test)|native (?:build|verify)"
     r"|pipelines (?:publish|check)|history (?:import|push|pull|verify)|notify (?:send|flush|watch|test|lint))\b"
 )
 _ERREXIT: Final = re.compile(r"\bset\s+(?:-\w*e\w*|-o\s+errexit)|\bset\s+-\w+\s+-o\s+errexit")
 _NO_ERREXIT: Final = re.compile(r"\bset\s+(?:\+\w*e\w*|\+o\s+errexit)")
 _PIPEFAIL: Final = re.compile(r"\bset\s+(?:-\w+\s+)*-\w*o\s+pipefail")
-_KEPT: Final = re.compile(r"^\s*(\w+)=\"?\$\?")
-_LEAVES: Final = re.compile(r"\b(?:exit|return)\s+\"?(?:[1-9]|\$)")
+_SAVES_STATUS: Final = re.compile(r"^\s*(\w+)=\"?\$\?")
+_FAILING_EXIT: Final = re.compile(r"\b(?:exit|return)\s+\"?(?:[1-9]|\$)")
 _SUBSTITUTION: Final = re.compile(r"[$<]\(")
 _ASSIGNMENT: Final = re.compile(r"(?:^|[;&|({]|\b(?:then|do|else)\b)\s*\w+=\"?\$\($")
-_TRAPPED: Final = re.compile(r"\btrap\s.*\bexit\s+0\b.*\b(?:EXIT|0)\b")
+_TRAP_EXIT_ZERO: Final = re.compile(r"\btrap\s.*\bexit\s+0\b.*\b(?:EXIT|0)\b")
 _CONDITION: Final = re.compile(r"^\s*(?:(?:if|elif|while|until)\b|!)")
 _NOT_COMMANDS: Final = re.compile(r"^\s*(?:fi|done|esac|else|then|do|;;|\})?\s*$")
 
@@ -46,25 +46,25 @@ class ToolCall:
     end: int
 
     @property
-    def judges(self) -> bool:
+    def is_critical(self) -> bool:
         """Whether this is a subcommand whose failure must fail the job, such as ``run`` or ``gate check``."""
-        return _JUDGES.match(self.words) is not None
+        return _CRITICAL_COMMANDS.match(self.words) is not None
 
-    def does(self, *commands: str) -> bool:
+    def is_command(self, *commands: str) -> bool:
         """Return whether this call runs one of the given subcommands."""
         return any(re.match(rf"{re.escape(command)}\b", self.words) for command in commands)
 
 
 @dataclass(frozen=True, slots=True)
-class Swallowed:
+class SwallowedFailure:
     """A call whose failure the script hides, with an explanation and a suggested fix."""
 
     call: ToolCall
-    how: str
-    instead: str
+    explanation: str
+    fix: str
 
 
-def lines(script: str) -> tuple[ScriptLine, ...]:
+def logical_lines(script: str) -> tuple[ScriptLine, ...]:
     """Split a shell script into logical lines, joining continuations and dropping comments and blank lines."""
     found: list[ScriptLine] = []
     pending, first = "", 0
@@ -81,83 +81,93 @@ def lines(script: str) -> tuple[ScriptLine, ...]:
     return tuple([*found, ScriptLine(first, pending)] if pending.strip() else found)
 
 
-def calls(script: str) -> Iterator[ToolCall]:
+def find_tool_calls(script: str) -> Iterator[ToolCall]:
     """Yield every call of ``meshkit-chaos`` in a shell script."""
-    for line in lines(script):
+    for line in logical_lines(script):
         for match in _CALL.finditer(line.text):
             yield ToolCall(line, match["words"].strip(), match.start(), match.end())
 
 
-def swallowed(script: str, *, errexit: bool, pipefail: bool) -> Iterator[Swallowed]:
+def find_swallowed_failures(script: str, *, errexit: bool, pipefail: bool) -> Iterator[SwallowedFailure]:
     """Yield each critical ``meshkit-chaos`` call whose failure would not make the shell script fail.
 
     ``errexit`` and ``pipefail`` are the options that the shell was started with.
     """
-    every = lines(script)
-    for call in calls(script):
-        if not call.judges:
+    script_lines = logical_lines(script)
+    for call in find_tool_calls(script):
+        if not call.is_critical:
             continue
-        before = "\n".join(line.text for line in every if line.number <= call.line.number)
-        stops = _last(before, on=_ERREXIT, off=_NO_ERREXIT, first=errexit)
+        before = "\n".join(line.text for line in script_lines if line.number <= call.line.number)
+        stops = _is_option_on(before, on=_ERREXIT, off=_NO_ERREXIT, initial=errexit)
         pipes = pipefail or _PIPEFAIL.search(before) is not None
-        after = "\n".join(line.text for line in every if line.number > call.line.number and not _NOT_COMMANDS.match(line.text))
-        found = _trapped(call, before) or _in_its_line(call, after, pipes=pipes) or _behind_it(call, after, stops=stops)
+        after = "\n".join(
+            line.text for line in script_lines if line.number > call.line.number and not _NOT_COMMANDS.match(line.text)
+        )
+        found = (
+            _swallowed_by_trap(call, before)
+            or _swallowed_on_same_line(call, after, pipefail=pipes)
+            or _swallowed_by_later_lines(call, after, errexit=stops)
+        )
         if found:
             yield found
 
 
-def _trapped(call: ToolCall, before: str) -> Swallowed | None:
+def _swallowed_by_trap(call: ToolCall, before: str) -> SwallowedFailure | None:
     """Return the hidden failure if the script ``before`` the call sets a trap that exits with 0, or else None."""
-    if not _TRAPPED.search(before):
+    if not _TRAP_EXIT_ZERO.search(before):
         return None
-    return Swallowed(call, "a trap makes the script exit with code 0 even after a failure", "remove `exit 0` from the trap")
+    return SwallowedFailure(
+        call, "a trap makes the script exit with code 0 even after a failure", "remove `exit 0` from the trap"
+    )
 
 
-def _last(text: str, *, on: re.Pattern[str], off: re.Pattern[str], first: bool) -> bool:
+def _is_option_on(text: str, *, on: re.Pattern[str], off: re.Pattern[str], initial: bool) -> bool:
     """Return whether a shell option is on after the script ``text``, by the last match of ``on`` or ``off``."""
     switches = [
         *((match.start(), True) for match in on.finditer(text)),
         *((match.start(), False) for match in off.finditer(text)),
     ]
-    return max(switches)[1] if switches else first
+    return max(switches)[1] if switches else initial
 
 
-def _in_its_line(call: ToolCall, after: str, *, pipes: bool) -> Swallowed | None:
+def _swallowed_on_same_line(call: ToolCall, after: str, *, pipefail: bool) -> SwallowedFailure | None:
     """Return how the call's own line hides its failure, such as with a pipe or ``||``, or None if it does not.
 
     ``after`` is the rest of the script.
     """
-    rest = _unquoted(call.line.text[call.end :])
-    if _is_inside_another(call):
-        return Swallowed(
+    rest = _mask_quoted(call.line.text[call.end :])
+    if _is_substituted_argument(call):
+        return SwallowedFailure(
             call, "the enclosing command determines the exit code", 'write `name=$(…)` on its own line, and then use "$name"'
         )
-    if _is_condition(call) and not _LEAVES.search(rest + after):
-        return Swallowed(
+    if _is_condition(call) and not _FAILING_EXIT.search(rest + after):
+        return SwallowedFailure(
             call, "its failure only selects a branch, and no branch exits with an error", "add a branch with `exit 1`"
         )
-    if "||" in rest and not _taken_over(rest.partition("||")[2], after):
+    if "||" in rest and not _propagates_failure(rest.partition("||")[2], after):
         written = call.line.text[call.end + rest.index("||") :].rstrip()
-        return Swallowed(call, f"`{written}` hides its failure", "remove it")
-    if re.search(r"(?<!\|)\|(?![|&])", rest) and not pipes:
-        return Swallowed(call, "a pipe exits with the code of its last command", "write `set -o pipefail` before it")
+        return SwallowedFailure(call, f"`{written}` hides its failure", "remove it")
+    if re.search(r"(?<!\|)\|(?![|&])", rest) and not pipefail:
+        return SwallowedFailure(call, "a pipe exits with the code of its last command", "write `set -o pipefail` before it")
     if re.search(r"(?<![&>])&(?![&>\d])\s*$", rest):
-        return Swallowed(call, "it runs in the background, and the script does not wait for its exit code", "remove the `&`")
+        return SwallowedFailure(
+            call, "it runs in the background, and the script does not wait for its exit code", "remove the `&`"
+        )
     if re.search(r";\s*(?:true|:|exit\s+0)\s*['\"]?\s*$", rest) or (re.search(r"(?<!&)&&(?!&)", rest) and after):
-        return Swallowed(call, "the command that follows it determines the exit code", "put it on a line of its own")
+        return SwallowedFailure(call, "the command that follows it determines the exit code", "put it on a line of its own")
     return None
 
 
-def _is_inside_another(call: ToolCall) -> bool:
+def _is_substituted_argument(call: ToolCall) -> bool:
     """Return whether the call's output is substituted into another command, which hides its exit code.
 
     Examples are ``echo "$(…)"``, ``export x=$(…)`` and ``< <(…)``. A plain assignment keeps the exit code.
     """
-    opened = _last_opened(call.line.text[: call.start])
+    opened = _prefix_to_open_substitution(call.line.text[: call.start])
     return opened is not None and _ASSIGNMENT.search(opened) is None
 
 
-def _last_opened(before: str) -> str | None:
+def _prefix_to_open_substitution(before: str) -> str | None:
     """Return the shell text up to and including the innermost unclosed ``$(`` or ``<(``, or None if there is none."""
     for match in reversed(list(_SUBSTITUTION.finditer(before))):
         inside = before[match.end() :]
@@ -172,27 +182,29 @@ def _is_condition(call: ToolCall) -> bool:
     return _CONDITION.match(before) is not None and not re.search(r"\b(?:then|do)\b", before)
 
 
-def _behind_it(call: ToolCall, after: str, *, stops: bool) -> Swallowed | None:
+def _swallowed_by_later_lines(call: ToolCall, after: str, *, errexit: bool) -> SwallowedFailure | None:
     """Return the hidden failure if the script continues ``after`` the call and drops its exit code, or else None."""
-    kept = _KEPT.search(after)
-    if stops or not after or (kept and _ends_with(kept[1], after)) or re.match(r"\s*exec\b", call.line.text):
+    saved = _SAVES_STATUS.search(after)
+    if errexit or not after or (saved and _exits_with_variable(saved[1], after)) or re.match(r"\s*exec\b", call.line.text):
         return None
-    return Swallowed(
+    return SwallowedFailure(
         call, "the script continues after it, and exits with the code of its last command", "start the script with `set -e`"
     )
 
 
-def _taken_over(alternative: str, after: str) -> bool:
+def _propagates_failure(alternative: str, after: str) -> bool:
     """Return whether the ``alternative`` after ``||`` exits with an error, at once or in the script ``after`` it."""
-    kept = _KEPT.match(alternative)
-    return _LEAVES.search(alternative) is not None or (kept is not None and _ends_with(kept[1], alternative + "\n" + after))
+    saved = _SAVES_STATUS.match(alternative)
+    return _FAILING_EXIT.search(alternative) is not None or (
+        saved is not None and _exits_with_variable(saved[1], alternative + "\n" + after)
+    )
 
 
-def _ends_with(variable: str, after: str) -> bool:
+def _exits_with_variable(variable: str, script: str) -> bool:
     """Return whether the shell text has an ``exit`` or ``return`` with the value of this variable."""
-    return re.search(rf"\b(?:exit|return)\s+\"?\$\{{?{re.escape(variable)}\b", after) is not None
+    return re.search(rf"\b(?:exit|return)\s+\"?\$\{{?{re.escape(variable)}\b", script) is not None
 
 
-def _unquoted(text: str) -> str:
+def _mask_quoted(text: str) -> str:
     """Replace quoted parts of shell text with underscores, so that operators inside quotes are ignored."""
     return re.sub(r"'[^']*'|\"(?:\\.|[^\"\\])*\"", lambda found: "_" * len(found[0]), text)

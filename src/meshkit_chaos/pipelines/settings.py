@@ -20,7 +20,7 @@ _WORD: Final = re.compile(r"[A-Za-z0-9_.:*?\[\]-]+")
 _RUNNER: Final = re.compile(r"[A-Za-z0-9_][A-Za-z0-9_. -]*")
 _VARIABLE: Final = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
 _EXPRESSION: Final = re.compile(r"\$\{\{|\$\(|##vso|::")
-MOST_SHARDS: Final = 64
+MAX_SHARDS: Final = 64
 
 
 class Cluster(Struct, frozen=True, kw_only=True):
@@ -94,7 +94,7 @@ class PipelineSettings(Struct, frozen=True, kw_only=True):
     @property
     def secret_files(self) -> tuple[str, ...]:
         """The secret file variables of all clusters, without duplicates."""
-        return tuple(dict.fromkeys(name for one in self.clusters for name in one.secret_files))
+        return tuple(dict.fromkeys(name for cluster in self.clusters for name in cluster.secret_files))
 
     @property
     def parts(self) -> tuple[str, ...]:
@@ -109,17 +109,17 @@ class PipelineSettings(Struct, frozen=True, kw_only=True):
         return tuple(dict.fromkeys(name for name in named if name))
 
 
-def is_path(text: str) -> bool:
+def is_repository_path(text: str) -> bool:
     """Return whether the text is a plain relative path that stays inside the repository."""
     return _PATH.fullmatch(text) is not None and ".." not in text.split("/")
 
 
-def is_runner(text: str) -> bool:
+def is_runner_label(text: str) -> bool:
     """Return whether the text is valid as a CI runner label or pool name."""
     return _RUNNER.fullmatch(text) is not None
 
 
-def _is_window(text: str) -> bool:
+def _is_plain_duration(text: str) -> bool:
     """Return whether the text is a non-negative duration that is safe to write into a pipeline file."""
     try:
         return Duration.parse(text) >= Duration(0) and _WORD.fullmatch(text) is not None
@@ -131,7 +131,7 @@ def _check_bisect(settings: PipelineSettings) -> None:
     """Raise UsageError if ``--bisect`` is not a positive duration, lacks ``--native``, or is used with ``--matrix``."""
     if not settings.bisect:
         return
-    if not _is_window(settings.bisect) or not settings.bisect_minutes:
+    if not _is_plain_duration(settings.bisect) or not settings.bisect_minutes:
         raise UsageError(f"--bisect {settings.bisect!r} is not a valid duration", hint="use a duration such as 1h")
     if not settings.native or settings.clusters:
         raise UsageError(
@@ -140,7 +140,7 @@ def _check_bisect(settings: PipelineSettings) -> None:
         )
 
 
-def checked(settings: PipelineSettings) -> PipelineSettings:
+def validate_settings(settings: PipelineSettings) -> PipelineSettings:
     """Return the settings unchanged, or raise UsageError for the first value that a pipeline file cannot use."""
     paths = {
         "--file": settings.file,
@@ -152,25 +152,25 @@ def checked(settings: PipelineSettings) -> PipelineSettings:
         **({"--compare": settings.compare} if settings.compare else {}),
     }
     for option, path in [*paths.items(), *(("--env", environment) for environment in settings.environments)]:
-        if not is_path(path):
+        if not is_repository_path(path):
             raise UsageError(
                 f"{option} {path!r} is not a plain path inside the repository",
                 hint="use only letters, digits, `_`, `-`, `.` and `/`",
             )
     for option, pattern, values in (("--tag", _WORD, settings.tags), ("--runs-on", _RUNNER, settings.runs_on)):
-        if wrong := [value for value in values if not pattern.fullmatch(value)]:
+        if invalid := [value for value in values if not pattern.fullmatch(value)]:
             raise UsageError(
-                f"{option} {wrong[0]!r} cannot be used in a pipeline", hint="use only letters, digits, `_`, `-` and `.`"
+                f"{option} {invalid[0]!r} cannot be used in a pipeline", hint="use only letters, digits, `_`, `-` and `.`"
             )
-    if wrong := [name for name in (*settings.secrets, *settings.run_secrets) if not _VARIABLE.fullmatch(name)]:
+    if invalid := [name for name in (*settings.secrets, *settings.run_secrets) if not _VARIABLE.fullmatch(name)]:
         raise UsageError(
-            f"the secret {wrong[0]!r} is not a valid name for a pipeline variable", hint="use only letters, digits and `_`"
+            f"the secret {invalid[0]!r} is not a valid name for a pipeline variable", hint="use only letters, digits and `_`"
         )
-    if wrong := [line for line in settings.install if _EXPRESSION.search(line) or not line.isprintable()]:
+    if invalid := [line for line in settings.install if _EXPRESSION.search(line) or not line.isprintable()]:
         raise UsageError(
-            f"--install {wrong[0]!r} contains a CI expression", hint="use plain shell, with one line per --install option"
+            f"--install {invalid[0]!r} contains a CI expression", hint="use plain shell, with one line per --install option"
         )
-    if not _is_window(settings.spread):
+    if not _is_plain_duration(settings.spread):
         raise UsageError(
             f"--spread {settings.spread!r} is not a valid duration", hint="use a duration such as 10s, or 0s for no window"
         )
@@ -181,7 +181,7 @@ def checked(settings: PipelineSettings) -> PipelineSettings:
             "--shards would let several jobs inject faults into one cluster at the same time",
             hint="do not combine --shards with --matrix",
         )
-    if not 1 <= settings.shards <= MOST_SHARDS:
-        raise UsageError(f"--shards {settings.shards} is out of range", hint=f"use a number from 1 to {MOST_SHARDS}")
+    if not 1 <= settings.shards <= MAX_SHARDS:
+        raise UsageError(f"--shards {settings.shards} is out of range", hint=f"use a number from 1 to {MAX_SHARDS}")
     _check_bisect(settings)
     return settings

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Final
 
-from meshkit_chaos.clock import minute
+from meshkit_chaos.clock import format_utc_minute
 from meshkit_chaos.gate.audit_log import LogEntry
 from meshkit_chaos.gate.decision import FAILURE_CODES, PASSING_CODES, Comparison, Decision, Item, Sighting
 from meshkit_chaos.report.text_escaping import one_line, truncate
@@ -41,7 +41,7 @@ def format_labels(subject: Mapping[str, str]) -> str:
 
 def format_sighting(sighting: Sighting) -> str:
     """Format the time, build and verdict of a first bad or last good result."""
-    return f"{minute(sighting.at)}, {format_build(sighting.subject)} ({sighting.verdict})"
+    return f"{format_utc_minute(sighting.at)}, {format_build(sighting.subject)} ({sighting.verdict})"
 
 
 def item_details(item: Item) -> tuple[tuple[str, str], ...]:

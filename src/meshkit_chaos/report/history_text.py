@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Container, Iterable, Mapping, Sequence
 from typing import Final
 
-from meshkit_chaos.clock import iso
+from meshkit_chaos.clock import format_iso
 from meshkit_chaos.history.data_model import PastInvocation, PastObjective, PastRun, PastScenario
 from meshkit_chaos.history.injection_windows import describe_offsets
 from meshkit_chaos.history.result_comparison import ComparisonSide, ObjectiveDifference
@@ -19,7 +19,7 @@ _SPARK_CHARS: Final = "▁▂▃▄▅▆▇█"
 
 def format_utc_minute(wall_ns: int) -> str:
     """Format a wall-clock time in ns as "YYYY-MM-DD HH:MM" in UTC."""
-    return iso(wall_ns)[:16].replace("T", " ")
+    return format_iso(wall_ns)[:16].replace("T", " ")
 
 
 def format_time_range(lo: int | None, hi: int | None) -> str:

@@ -19,7 +19,7 @@ from meshkit_chaos.slo import Duration, Objective
 from meshkit_chaos.text_formatting import format_count, format_injection_offset
 
 
-def timeline(plan: Plan) -> str:
+def format_timeline(plan: Plan) -> str:
     """Format a plan as a text timeline. Times are the earliest possible, because waiting for a condition adds delay."""
     scenario = plan.scenario
     steady = scenario.steady_state
@@ -29,23 +29,24 @@ def timeline(plan: Plan) -> str:
     out = [
         f"{scenario.id}: {scenario.title}",
         f"  environment  {plan.environment.name} ({plan.environment.kind}, {members})",
-        f"  seed         {plan.seed}   {_reach(plan)}   limit {plan.limit}",
+        f"  seed         {plan.seed}   {_describe_blast_radius(plan)}   limit {plan.limit}",
         "",
-        _begin(plan),
+        _format_setup_line(plan),
     ]
     if not plan.quiet:
         out.append(f"  {'baseline':<11} {steady.lasting} with {', '.join(steady.indicators)} good throughout{waited}")
         out += [f"  {'offset':<11} injects {moment}; the steady state must hold until then"] if moment else []
-    starts = _starts(plan)
+    starts = _earliest_start_times(plan)
     for node in plan.nodes:
-        out.append(f"  {_clock(starts[node.id]):<11} {_say(node, plan)}")
+        out.append(f"  {_format_offset(starts[node.id]):<11} {_describe_node(node, plan)}")
     if not plan.quiet:
         out.append(f"  {'settle':<11} until every objective has been observed for long enough")
         out.append(
-            f"  {'verify':<11} every member is back to its original state{_verified(plan)}, within {scenario.rollback.within}"
+            f"  {'verify':<11} every member is back to its original state{_describe_rollback_indicators(plan)}, within "
+            f"{scenario.rollback.within}"
         )
     out.append("")
-    out += [f"  objective    {_objective(objective)}" for objective in scenario.objectives]
+    out += [f"  objective    {_describe_objective(objective)}" for objective in scenario.objectives]
     rails = scenario.guard_rails if not plan.quiet else ()
     out += [f"  guard rail   abort if {guard.indicator} is bad for {guard.bad_for}" for guard in rails]
     for indicator in scenario.indicators:
@@ -58,20 +59,20 @@ def timeline(plan: Plan) -> str:
     return "\n".join(out)
 
 
-def _reach(plan: Plan) -> str:
+def _describe_blast_radius(plan: Plan) -> str:
     if plan.quiet:
         return "no faults are injected"
     return f"blast radius {format_count(plan.blast_radius, 'member')} at a time"
 
 
-def _begin(plan: Plan) -> str:
+def _format_setup_line(plan: Plan) -> str:
     """Return the timeline's first entry, which either deploys the members or attaches to a running system."""
     if not is_deployed(plan.environment):
         return f"  {'attach':<11} to the running system; nothing is deployed"
     return f"  {'deploy':<11} every member, until ready"
 
 
-def _starts(plan: Plan) -> dict[str, int]:
+def _earliest_start_times(plan: Plan) -> dict[str, int]:
     """Return the earliest start of each plan node by its id, in nanoseconds after the first step starts."""
     ends: dict[str, int] = {}
     starts: dict[str, int] = {}
@@ -81,11 +82,11 @@ def _starts(plan: Plan) -> dict[str, int]:
     return starts
 
 
-def _clock(ns: int) -> str:
+def _format_offset(ns: int) -> str:
     return f"+{Duration(ns)}"
 
 
-def _say(node: Node, plan: Plan) -> str:
+def _describe_node(node: Node, plan: Plan) -> str:
     """Describe one step of the plan, such as an injection, a wait or a revert, in one line."""
     match node:
         case InjectNode():
@@ -93,13 +94,13 @@ def _say(node: Node, plan: Plan) -> str:
             undo = " then ".join(fault.undone_by)
             undone = any(isinstance(item, RevertNode) and item.injection == node.id for item in plan.nodes)
             when = "in a later step" if undone else "during the rollback"
-            given = "".join(f" {name}={_value(value)}" for name, value in node.step.parameters.items())
+            given = "".join(f" {name}={_format_parameter(value)}" for name, value in node.step.parameters.items())
             undone_by = f"reverted with {undo} {when}, or after {node.deadline} at the latest"
             return f"{fault.kind} {describe_target(node)}{given} [{node.id}]; {undone_by}"
         case AdjustNode(step=step):
             ramp = step.ramp
             assert ramp is not None
-            return f"{step.fault} [{node.injection}] with {ramp.parameter}={_value(step.parameters[ramp.parameter])}"
+            return f"{step.fault} [{node.injection}] with {ramp.parameter}={_format_parameter(step.parameters[ramp.parameter])}"
         case HoldNode():
             return f"{'watch for' if plan.quiet else 'wait'} {node.lasting}"
         case UntilNode():
@@ -110,15 +111,15 @@ def _say(node: Node, plan: Plan) -> str:
             return f"skip the {'undo of ' if node.undo else ''}{node.fault} [{node.injection}]"
 
 
-def _value(value: ParameterValue) -> str:
+def _format_parameter(value: ParameterValue) -> str:
     return f"{value:g}" if isinstance(value, float) else str(value)
 
 
-def _verified(plan: Plan) -> str:
+def _describe_rollback_indicators(plan: Plan) -> str:
     """Return a clause that lists the indicators that must be good after the rollback, or "" if there are none."""
     names = plan.scenario.rollback.verify
     return f" and {', '.join(names)} good" if names else ""
 
 
-def _objective(objective: Objective) -> str:
+def _describe_objective(objective: Objective) -> str:
     return f"{objective.id}: {objective.type.describe(objective)}{' (informational)' if objective.informational else ''}"

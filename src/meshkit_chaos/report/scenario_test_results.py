@@ -12,8 +12,8 @@ from xml.etree import ElementTree as ET
 
 from msgspec import Struct
 
-from meshkit_chaos.campaign.offset_sweep import Sweep
-from meshkit_chaos.campaign.scenario_tests import Rehearsed, Untested, reason
+from meshkit_chaos.campaign.offset_sweep import OffsetSweep
+from meshkit_chaos.campaign.scenario_tests import ScenarioTestResult, UntestedObjective, deciding_sentence
 from meshkit_chaos.json_codec import to_plain_data
 from meshkit_chaos.report.junit import to_xml_text
 from meshkit_chaos.report.text_escaping import escape_unprintable, one_line
@@ -26,8 +26,8 @@ class ScenarioTestReport(Struct, frozen=True, kw_only=True):
     """The results of all scenario tests in one file. If ``strict``, an objective that no test makes fail is a failure."""
 
     path: str
-    results: tuple[Rehearsed, ...]
-    untested: tuple[Untested, ...]
+    results: tuple[ScenarioTestResult, ...]
+    untested: tuple[UntestedObjective, ...]
     objectives: int
     strict: bool
 
@@ -54,10 +54,10 @@ def format_test_results(report: ScenarioTestReport) -> str:
     return "\n".join(lines) + "\n"
 
 
-def _describe_sweep(sweep: Sweep) -> Iterator[str]:
+def _describe_sweep(sweep: OffsetSweep) -> Iterator[str]:
     """Yield the summary of a sweep over injection offsets, and how many runs would detect its failure."""
-    yield sweep.told()
-    if (runs := sweep.runs_to_find()) is not None:
+    yield sweep.describe()
+    if (runs := sweep.runs_to_find_failure()) is not None:
         yield f"with `spread: {sweep.cycle}`, {format_count(runs, 'run')} would detect this with a probability of 95 %"
 
 
@@ -82,7 +82,7 @@ def results_to_json(report: ScenarioTestReport) -> dict[str, Any]:
     }
 
 
-def _result_to_json(result: Rehearsed) -> dict[str, Any]:
+def _result_to_json(result: ScenarioTestResult) -> dict[str, Any]:
     """Convert one scenario test's result to JSON values, with the expected and the actual (``seen``) outcome."""
     verdict = result.verdict
     sweep = {"moments": _sweep_to_json(result.sweep)} if result.sweep is not None else {}
@@ -99,19 +99,19 @@ def _result_to_json(result: Rehearsed) -> dict[str, Any]:
             "environment": verdict.environment,
             "outcome": verdict.outcome,
             "objectives": {found.id: found.verdict for found in verdict.findings if found.about == "objective"},
-            "reason": reason(verdict),
+            "reason": deciding_sentence(verdict),
         },
     }
 
 
-def _sweep_to_json(sweep: Sweep) -> dict[str, Any]:
+def _sweep_to_json(sweep: OffsetSweep) -> dict[str, Any]:
     """Convert a sweep over injection offsets to JSON values: the failing share, and each offset (ns) and verdict."""
     return {
         "cycle": sweep.cycle.ns,
         "failing": sweep.share("fail"),
-        "strikes": [{"moment": one.verdict.moment, "verdict": one.verdict.verdict} for one in sweep.strikes],
-        "runs_to_find": sweep.runs_to_find(),
-        "sentence": sweep.told(),
+        "strikes": [{"moment": one.verdict.moment, "verdict": one.verdict.verdict} for one in sweep.runs],
+        "runs_to_find": sweep.runs_to_find_failure(),
+        "sentence": sweep.describe(),
     }
 
 

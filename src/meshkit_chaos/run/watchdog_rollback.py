@@ -14,7 +14,7 @@ from typing import Final
 
 import msgspec
 
-from meshkit_chaos.clock import Clock, iso
+from meshkit_chaos.clock import Clock, format_iso
 from meshkit_chaos.environments.kinds.driver import load_driver
 from meshkit_chaos.environments.state import (
     STATE,
@@ -155,7 +155,8 @@ def _describe_retries(status: RetryStatus) -> str:
     if not status.next_at:
         return f"{_RETRY_PREFIX} {times} and given up"
     return (
-        f"{_RETRY_PREFIX} {times} (pid {os.getpid()}); it retries at {iso(status.next_at)}, and gives up at {iso(status.until)}"
+        f"{_RETRY_PREFIX} {times} (pid {os.getpid()}); it retries at {format_iso(status.next_at)}, and gives up at "
+        f"{format_iso(status.until)}"
     )
 
 

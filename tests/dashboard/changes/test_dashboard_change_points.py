@@ -19,7 +19,7 @@ from meshkit_chaos.dashboard.changes.change_points import (
     score_sum_p_value,
 )
 from meshkit_chaos.dashboard.changes.exact_p_value import exact_series_p_value
-from meshkit_chaos.demo_history.simulated_nights import CREEP, STEP, nights, world
+from meshkit_chaos.demo_history.simulated_nights import CREEP, STEP, build_world, list_nights
 from meshkit_chaos.gate.exact_statistics import TimeInterval, fisher_p_value, is_certainly_longer
 from thoroughness import examples
 
@@ -83,8 +83,8 @@ def test_the_order_within_a_side_says_nothing(times: list[TimeInterval], data: s
 )
 def test_what_is_planted_in_the_demo_is_found(scenario: str, after: int | None) -> None:
     """The step and the creep of the demo's history are found, not before they begin; a scenario without one shows none."""
-    ran = nights()
-    times = seen([world(night, scenario, 1).election.ns / 1e9 for night in ran])
+    ran = list_nights()
+    times = seen([build_world(night, scenario, 1).election.ns / 1e9 for night in ran])
     found = find_time_changes(times, level=0.005)
     assert bool(found) == (after is not None)
     assert all(one.up and after is not None and ran[one.at].number >= after for one in found)

@@ -11,7 +11,7 @@ from typing import Any, Final
 from markupsafe import Markup
 from msgspec import Struct, structs
 
-from meshkit_chaos.campaign.failure_statistics import interval
+from meshkit_chaos.campaign.failure_statistics import confidence_interval
 from meshkit_chaos.dashboard.shared.display_formats import format_minute, short_build_name
 from meshkit_chaos.gate.audit_log import LogEntry, VerifiedLog
 from meshkit_chaos.gate.decision import PASSING_CODES, Decision
@@ -113,7 +113,7 @@ def describe_override_rate(entries: Sequence[LogEntry]) -> str:
     if not decisions:
         return ""
     used, opened = sum(map(_used_override, decisions)), sum(map(_is_gate_open, decisions))
-    low, high = interval(used, len(decisions))
+    low, high = confidence_interval(used, len(decisions))
     share = format_share(used / len(decisions))
     return (
         f"{format_count(len(decisions), 'decision')}: {opened} open; an override was used in {used} of the {len(decisions)} "
@@ -134,7 +134,7 @@ def summarize_months(entries: Iterable[LogEntry]) -> tuple[MonthSummary, ...]:
 def _summarize_month(name: str, entries: Sequence[LogEntry], max_count: int) -> MonthSummary:
     """Count one month's open, blocked and overridden decisions, and draw them as a bar scaled to ``max_count``."""
     opened, waived = sum(map(_is_gate_open, entries)), sum(map(_used_override, entries))
-    low, high = interval(waived, len(entries))
+    low, high = confidence_interval(waived, len(entries))
     by_override = sum(_is_gate_open(entry) and _used_override(entry) for entry in entries)
     parts = ((opened - by_override, "pass"), (by_override, "invalid"), (len(entries) - opened, "fail"))
     bars, start = [], 0.0

@@ -9,22 +9,22 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
 from meshkit_chaos.clock import SystemClock
-from meshkit_chaos.dashboard.source_factory import sources
+from meshkit_chaos.dashboard.source_factory import build_sources
 from meshkit_chaos.errors import CannotRun
-from meshkit_chaos.history.project_history import open_project
+from meshkit_chaos.history.project_history import open_project_history
 from meshkit_chaos.logs import logger
 
 if TYPE_CHECKING:
     from meshkit_chaos.dashboard.server.app import ServerComponents
     from meshkit_chaos.history.repository import History
 
-GARBAGE: Final = (100_000, 50, 100)
+GC_THRESHOLDS: Final = (100_000, 50, 100)
 """The garbage collector's thresholds.
 
 With the defaults, it scans thousands of cached results while a page is rendered, which takes 200 ms for a page that needs 30
 ms.
 """
-SETTINGS: Final[dict[str, Any]] = {
+UVICORN_SETTINGS: Final[dict[str, Any]] = {
     "log_level": "warning",
     "access_log": False,
     "server_header": False,
@@ -52,40 +52,41 @@ def serve(*, history: str, artifacts: str | None, host: str, port: int, **option
             f"the dashboard server needs {error.name}, which is not installed",
             hint="install meshkit-chaos[dashboard], or use `meshkit-chaos dashboard export`, which needs no extra packages",
         ) from error
-    gc.set_threshold(*GARBAGE)
-    with open_project(history, artifacts=artifacts, name=options["project"]) as opened:
+    gc.set_threshold(*GC_THRESHOLDS)
+    with open_project_history(history, artifacts=artifacts, name=options["project"]) as opened:
         opened.database.make_read_only()
-        served = served_parts(opened, host=host, **options)
-        with listening(host, port) as door:
+        served = build_server_parts(opened, host=host, **options)
+        with open_listening_socket(host, port) as listener:
             logger.info(
-                f"serving {opened.database.name} on http://{_bracketed(host)}:{door.getsockname()[1]}; press Ctrl-C to stop"
+                f"serving {opened.database.name} on http://{_format_host(host)}:{listener.getsockname()[1]}; press Ctrl-C "
+                "to stop"
             )
-            server = uvicorn.Server(uvicorn.Config(create_app(served), **SETTINGS))
-            for wanted in (signal.SIGINT, signal.SIGTERM):
+            server = uvicorn.Server(uvicorn.Config(create_app(served), **UVICORN_SETTINGS))
+            for signum in (signal.SIGINT, signal.SIGTERM):
                 # uvicorn raises the signal again after shutdown, and a requested stop is not a failure
-                signal.signal(wanted, lambda *_: None)
-            server.run(sockets=[door])
+                signal.signal(signum, lambda *_: None)
+            server.run(sockets=[listener])
 
 
-def listening(host: str, port: int) -> socket.socket:
+def open_listening_socket(host: str, port: int) -> socket.socket:
     """Return a TCP socket that listens on the host and port. Raises CannotRun if it cannot be bound."""
     try:
         family = socket.AF_INET6 if ":" in host else socket.AF_INET
         return socket.create_server((host, port), family=family, backlog=512)
     except (OSError, UnicodeError) as error:
         raise CannotRun(
-            f"cannot listen on {_bracketed(host)}:{port}: {getattr(error, 'strerror', None) or error}",
+            f"cannot listen on {_format_host(host)}:{port}: {getattr(error, 'strerror', None) or error}",
             hint="another program may be using the port; choose another --port, or 0 for a free one",
         ) from error
 
 
-def _bracketed(host: str) -> str:
+def _format_host(host: str) -> str:
     """Return the host for use in a URL, with brackets around an IPv6 address."""
     return f"[{host}]" if ":" in host else host
 
 
-def served_parts(
-    history: History, *, host: str, names: tuple[str, ...] = (), runs: Path | None = None, **shown: Any
+def build_server_parts(
+    history: History, *, host: str, names: tuple[str, ...] = (), runs: Path | None = None, **source_options: Any
 ) -> ServerComponents:
     """Build the site, feeds, API and downloads that the server provides for a history.
 
@@ -100,14 +101,14 @@ def served_parts(
     from meshkit_chaos.dashboard.site import Site  # noqa: PLC0415  # start-up time
 
     preload_msgspec_types()
-    made_of = sources(history, **shown, runs=runs, served=True)
-    feeds = StatusFeeds(made_of)
+    data = build_sources(history, **source_options, runs=runs, served=True)
+    feeds = StatusFeeds(data)
     return ServerComponents(
-        site=Site(made_of),
+        site=Site(data),
         feeds=feeds,
-        api=Api(made_of.reader, feeds, made_of.evidence),
-        traffic=made_of.gate.traffic,
+        api=Api(data.reader, feeds, data.evidence),
+        traffic=data.gate.traffic,
         download=lambda path: load_download(history.database, history.store, path),
         watch=(lambda: RunWatcher(runs, SystemClock())) if runs is not None else None,
-        hosts=LOOPBACK_HOSTS | {_bracketed(host), *names},
+        hosts=LOOPBACK_HOSTS | {_format_host(host), *names},
     )

@@ -7,8 +7,8 @@ from functools import lru_cache
 from math import inf
 from typing import Final
 
-from meshkit_chaos.campaign.failure_statistics import interval
-from meshkit_chaos.clock import iso
+from meshkit_chaos.campaign.failure_statistics import confidence_interval
+from meshkit_chaos.clock import format_iso
 from meshkit_chaos.gate.exact_statistics import TimeInterval, interval_median
 from meshkit_chaos.history.data_model import ResultCell
 from meshkit_chaos.text_formatting import format_duration, format_lower_bound, format_measured_time, format_upper_bound
@@ -18,12 +18,12 @@ _SHORT_COMMIT_LENGTH: Final = 7
 
 def format_day(wall_ns: int) -> str:
     """Format a wall-clock time as a UTC date, ``YYYY-MM-DD``."""
-    return iso(wall_ns)[:10]
+    return format_iso(wall_ns)[:10]
 
 
 def format_minute(wall_ns: int) -> str:
     """Format a wall-clock time as ``YYYY-MM-DD HH:MM UTC``."""
-    return iso(wall_ns)[:16].replace("T", " ") + " UTC"
+    return format_iso(wall_ns)[:16].replace("T", " ") + " UTC"
 
 
 def short_subject_name(subject: Mapping[str, str]) -> str:
@@ -83,7 +83,7 @@ def build_compare_url(template: str, last: str, first: str) -> str:
 @lru_cache(maxsize=4096)
 def format_failure_rate(failures: int, runs: int) -> str:
     """Format a failure rate, such as ``fails 1 in 9, 95 % confidence interval 0.3-48 %``."""
-    low, high = interval(failures, runs)
+    low, high = confidence_interval(failures, runs)
     return (
         f"fails {failures} in {runs}, 95 % confidence interval {_format_percent_number(low)}-{_format_percent_number(high)} %"
     )

@@ -10,7 +10,15 @@ from typing import Any, Final
 from meshkit_chaos.config.yaml_nodes import YamlNode
 from meshkit_chaos.errors import Problem, UsageError
 from meshkit_chaos.pipelines.approvals import azure_approver
-from meshkit_chaos.pipelines.definition import Definition, Job, PipelineStep, below, items_of, names_in, text_of
+from meshkit_chaos.pipelines.definition import (
+    Job,
+    PipelineDefinition,
+    PipelineStep,
+    list_items,
+    node_at,
+    scalar_or_list,
+    scalar_text,
+)
 from meshkit_chaos.pipelines.platforms.platform import CiPlatform, Level
 from meshkit_chaos.pipelines.settings import Cluster
 
@@ -18,15 +26,17 @@ from meshkit_chaos.pipelines.settings import Cluster
 class Azure(CiPlatform):
     """Azure Pipelines."""
 
-    def parse(self, root: YamlNode, *, path: str, lines: tuple[str, ...]) -> Definition | None:
+    def parse(self, root: YamlNode, *, path: str, lines: tuple[str, ...]) -> PipelineDefinition | None:
         if all(root.child(key) is None for key in ("stages", "jobs", "steps", "extends")):
             return None
-        return Definition(path=path, platform=self.name, reusable=True, jobs=tuple(_azure_jobs(root)), root=root, lines=lines)
+        return PipelineDefinition(
+            path=path, platform=self.name, reusable=True, jobs=tuple(_parse_jobs(root)), root=root, lines=lines
+        )
 
     def shell_options(self, step: PipelineStep) -> tuple[bool, bool]:
         return False, False
 
-    def own_problems(self, definition: Definition) -> tuple[Problem, ...]:
+    def find_specific_problems(self, definition: PipelineDefinition) -> tuple[Problem, ...]:
         return ()
 
     def release_condition(self, job: Job, gates: Mapping[str, Job]) -> str:
@@ -35,7 +45,7 @@ class Azure(CiPlatform):
     def can_succeed_undecided(self, gate: Job) -> bool:
         return False
 
-    def unique_artifact_hint(self, definition: Definition, job: Job, step: PipelineStep, name: str) -> str:
+    def unique_artifact_hint(self, definition: PipelineDefinition, job: Job, step: PipelineStep, name: str) -> str:
         return f"artifact: {name}-$(System.StageAttempt)-$(System.JobAttempt), and download {name}-*/**"
 
     def annotation(self, level: Level, line: str) -> str:
@@ -64,7 +74,7 @@ class Azure(CiPlatform):
         return ()
 
 
-def _pipelines(*names: str) -> dict[str, str]:
+def _template_paths(*names: str) -> dict[str, str]:
     """Map the template of each named pipeline to the path of the file that it generates."""
     return {f"{name}.yml.j2": f"azure-pipelines/chaos-{name}.yml" for name in names}
 
@@ -72,9 +82,9 @@ def _pipelines(*names: str) -> dict[str, str]:
 AZURE: Final = Azure(
     name="azure",
     title="Azure",
-    templates=_pipelines("nightly", "on-demand", "release-gate", "pull-request", "recover", "run-steps", "setup"),
-    notification_templates=_pipelines("tell", "watch"),
-    comparison_templates=_pipelines("compare"),
+    templates=_template_paths("nightly", "on-demand", "release-gate", "pull-request", "recover", "run-steps", "setup"),
+    notification_templates=_template_paths("tell", "watch"),
+    comparison_templates=_template_paths("compare"),
     condition_key="condition",
     tolerance_key="continueOnError",
     untrusted_value=re.compile(
@@ -90,61 +100,61 @@ AZURE: Final = Azure(
 )
 
 
-def _script(step: YamlNode) -> YamlNode | None:
+def _find_script(step: YamlNode) -> YamlNode | None:
     """Return the YAML node of an Azure step's inline script, or None if it has none."""
     scripts = (step.child(key) for key in ("bash", "script", "pwsh", "powershell"))
-    return next((script for script in scripts if script is not None), None) or below(step, "inputs", "script")
+    return next((script for script in scripts if script is not None), None) or node_at(step, "inputs", "script")
 
 
-def _azure_jobs(root: YamlNode) -> Iterator[Job]:
+def _parse_jobs(root: YamlNode) -> Iterator[Job]:
     """Yield the jobs of all stages. The top-level steps of a template or pipeline count as one job."""
-    for stage in _unwrapped(root.child("stages")):
-        yield from _azure_jobs(stage)
-    for node in _unwrapped(root.child("jobs")):
-        name = text_of(node.child("job")) or text_of(node.child("deployment")) or text_of(node.child("template"))
+    for stage in _flatten_items(root.child("stages")):
+        yield from _parse_jobs(stage)
+    for node in _flatten_items(root.child("jobs")):
+        name = scalar_text(node.child("job")) or scalar_text(node.child("deployment")) or scalar_text(node.child("template"))
         yield Job(
             id=name,
             node=node,
-            place=(node.line, node.column),
-            steps=tuple(_azure_steps(node)),
-            needs=_azure_needs(node),
+            position=(node.line, node.column),
+            steps=tuple(_parse_steps(node)),
+            needs=_parse_dependencies(node),
             condition=node.child("condition"),
-            tolerant=node.child("continueOnError"),
+            continue_on_error=node.child("continueOnError"),
         )
     if root.child("steps") is not None:
-        yield Job(id="", node=root, place=(root.line, root.column), steps=tuple(_azure_steps(root)))
+        yield Job(id="", node=root, position=(root.line, root.column), steps=tuple(_parse_steps(root)))
 
 
-def _azure_needs(job: YamlNode) -> tuple[str, ...]:
+def _parse_dependencies(job: YamlNode) -> tuple[str, ...]:
     """Return the names in a job's ``dependsOn``, including those under a ``${{ if … }}:`` condition."""
     keys = job.children if isinstance(job.children, dict) else {}
-    places = [job, *(job.child(key) for key in keys if key.startswith("${{"))]
-    return tuple(name for place in places for name in names_in(below(place, "dependsOn")))
+    parents = [job, *(job.child(key) for key in keys if key.startswith("${{"))]
+    return tuple(name for parent in parents for name in scalar_or_list(node_at(parent, "dependsOn")))
 
 
-_LIFE_CYCLE: Final = ("preDeploy", "deploy", "routeTraffic", "postRouteTraffic")
+_DEPLOYMENT_HOOKS: Final = ("preDeploy", "deploy", "routeTraffic", "postRouteTraffic")
 
 
-def _azure_steps(job: YamlNode) -> Iterator[PipelineStep]:
+def _parse_steps(job: YamlNode) -> Iterator[PipelineStep]:
     """Yield the steps of an Azure job, including those in the hooks of a ``runOnce`` deployment."""
-    places = [job.child("steps")]
-    strategy: Any = below(job, "strategy", "runOnce")
-    places += [below(strategy, phase, "steps") for phase in _LIFE_CYCLE]
-    places += [below(strategy, "on", end, "steps") for end in ("failure", "success")]
-    for place in places:
-        for node in _unwrapped(place):
-            yield PipelineStep(node=node, script=_script(node), shell="bash" if node.child("bash") is not None else "")
+    step_lists = [job.child("steps")]
+    strategy: Any = node_at(job, "strategy", "runOnce")
+    step_lists += [node_at(strategy, phase, "steps") for phase in _DEPLOYMENT_HOOKS]
+    step_lists += [node_at(strategy, "on", end, "steps") for end in ("failure", "success")]
+    for step_list in step_lists:
+        for node in _flatten_items(step_list):
+            yield PipelineStep(node=node, script=_find_script(node), shell="bash" if node.child("bash") is not None else "")
 
 
-def _unwrapped(node: YamlNode | None) -> Iterator[YamlNode]:
+def _flatten_items(node: YamlNode | None) -> Iterator[YamlNode]:
     """Yield the items of a YAML list, including those nested under ``${{ if … }}:`` and ``${{ each … }}:``.
 
     An item that has ordinary keys next to such an expression is yielded as it is.
     """
-    for item in items_of(node):
+    for item in list_items(node):
         keys = tuple(item.children) if isinstance(item.children, dict) else ()
         if not keys or not all(key.startswith("${{") for key in keys):
             yield item
             continue
         for key in keys:
-            yield from _unwrapped(item.child(key))
+            yield from _flatten_items(item.child(key))

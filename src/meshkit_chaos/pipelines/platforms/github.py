@@ -11,9 +11,17 @@ from typing import Final
 from meshkit_chaos.config.yaml_nodes import YamlNode
 from meshkit_chaos.errors import Problem, UsageError
 from meshkit_chaos.logs import logger
-from meshkit_chaos.pipelines.approvals import approver
-from meshkit_chaos.pipelines.definition import Definition, Job, PipelineStep, below, items_of, names_in, text_of
-from meshkit_chaos.pipelines.job_roles import called, for_enterprise
+from meshkit_chaos.pipelines.approvals import github_approver
+from meshkit_chaos.pipelines.definition import (
+    Job,
+    PipelineDefinition,
+    PipelineStep,
+    list_items,
+    node_at,
+    scalar_or_list,
+    scalar_text,
+)
+from meshkit_chaos.pipelines.job_roles import called_file, targets_enterprise_server
 from meshkit_chaos.pipelines.platforms.github_checks import github_problems, release_condition
 from meshkit_chaos.pipelines.platforms.platform import CiPlatform, Level
 from meshkit_chaos.pipelines.settings import Cluster
@@ -24,31 +32,31 @@ UPLOAD_PAGES: Final = "actions/upload-pages-artifact@"
 class GitHub(CiPlatform):
     """GitHub Actions, on github.com or an Enterprise Server."""
 
-    def parse(self, root: YamlNode, *, path: str, lines: tuple[str, ...]) -> Definition | None:
+    def parse(self, root: YamlNode, *, path: str, lines: tuple[str, ...]) -> PipelineDefinition | None:
         if (node := root.child("jobs")) is not None and isinstance(node.data, dict):
-            jobs = tuple(_github_jobs(root))
-        elif below(root, "runs", "steps") is not None:
-            jobs = (_action(root),)
+            jobs = tuple(_parse_jobs(root))
+        elif node_at(root, "runs", "steps") is not None:
+            jobs = (_parse_composite_action(root),)
         else:
             return None
-        reusable = below(root, "on", "workflow_call") is not None
-        return Definition(path=path, platform=self.name, reusable=reusable, jobs=jobs, root=root, lines=lines)
+        reusable = node_at(root, "on", "workflow_call") is not None
+        return PipelineDefinition(path=path, platform=self.name, reusable=reusable, jobs=jobs, root=root, lines=lines)
 
     def shell_options(self, step: PipelineStep) -> tuple[bool, bool]:
         errexit = "{0}" not in step.shell or re.search(r"\s-\w*e", step.shell) is not None
         return errexit, step.shell == "bash" or "pipefail" in step.shell
 
-    def own_problems(self, definition: Definition) -> Iterator[Problem]:
+    def find_specific_problems(self, definition: PipelineDefinition) -> Iterator[Problem]:
         return github_problems(definition)
 
     def release_condition(self, job: Job, gates: Mapping[str, Job]) -> str:
         return release_condition(job, gates)
 
     def can_succeed_undecided(self, gate: Job) -> bool:
-        return bool(called(gate))  # a called workflow succeeds even if its jobs were skipped
+        return bool(called_file(gate))  # a called workflow succeeds even if its jobs were skipped
 
-    def unique_artifact_hint(self, definition: Definition, job: Job, step: PipelineStep, name: str) -> str | None:
-        if for_enterprise(definition):
+    def unique_artifact_hint(self, definition: PipelineDefinition, job: Job, step: PipelineStep, name: str) -> str | None:
+        if targets_enterprise_server(definition):
             return None
         unique = f"{name}-${{{{ github.run_attempt }}}}"
         if not step.text("uses").startswith(UPLOAD_PAGES):
@@ -71,7 +79,7 @@ class GitHub(CiPlatform):
         if not environment:
             hint = "pass the name of the GitHub deployment environment whose approval should count"
             raise UsageError("--environment is missing", hint=hint)
-        return approver(approvals, environment=environment, authors=authors)
+        return github_approver(approvals, environment=environment, authors=authors)
 
     def secret_name_problem(self, name: str) -> str | None:
         reserved = name.upper().startswith("GITHUB_") and name != self.job_token
@@ -82,14 +90,14 @@ class GitHub(CiPlatform):
             yield f"{cluster.id}: give the GitHub environment chaos-cluster-{cluster.id} the secrets {', '.join(names)}"
 
     def repository_notes(self, repository: Path) -> Iterator[str]:
-        if host := _server(repository):
+        if host := _self_hosted_origin(repository):
             yield (
                 f"if {host} is a GitHub Enterprise Server, it supports neither these artifact actions nor `queue`, and has no "
                 "hosted runners; see docs/ci.md for the changes that it needs"
             )
 
 
-def _workflows(*names: str) -> dict[str, str]:
+def _template_paths(*names: str) -> dict[str, str]:
     """Map the template of each named workflow to the path of the file that it generates."""
     return {f"{name}.yml.j2": f".github/workflows/chaos-{name}.yml" for name in names}
 
@@ -98,11 +106,11 @@ GITHUB: Final = GitHub(
     name="github",
     title="GitHub",
     templates={
-        **_workflows("nightly", "on-demand", "release-gate", "pull-request", "recover"),
+        **_template_paths("nightly", "on-demand", "release-gate", "pull-request", "recover"),
         "setup.yml.j2": ".github/actions/chaos-setup/action.yml",
     },
-    notification_templates=_workflows("tell", "watch"),
-    comparison_templates=_workflows("compare", "compare-comment"),
+    notification_templates=_template_paths("tell", "watch"),
+    comparison_templates=_template_paths("compare", "compare-comment"),
     condition_key="if",
     tolerance_key="continue-on-error",
     untrusted_value=re.compile(
@@ -117,47 +125,52 @@ GITHUB: Final = GitHub(
 )
 
 
-def _github_jobs(root: YamlNode) -> Iterator[Job]:
+def _parse_jobs(root: YamlNode) -> Iterator[Job]:
     """Yield the jobs of a GitHub workflow."""
     jobs = root.child("jobs")
     assert jobs is not None
     assert isinstance(jobs.children, dict)
     for name, node in jobs.children.items():
-        shell = text_of(below(node, "defaults", "run", "shell")) or text_of(below(root, "defaults", "run", "shell"))
+        shell = scalar_text(node_at(node, "defaults", "run", "shell")) or scalar_text(node_at(root, "defaults", "run", "shell"))
         yield Job(
             id=name,
             node=node,
-            place=(jobs.keys or {}).get(name, (node.line, node.column)),
-            steps=tuple(_github_step(step, shell) for step in items_of(node.child("steps"))),
-            needs=names_in(node.child("needs")),
+            position=(jobs.keys or {}).get(name, (node.line, node.column)),
+            steps=tuple(_parse_step(step, shell) for step in list_items(node.child("steps"))),
+            needs=scalar_or_list(node.child("needs")),
             condition=node.child("if"),
-            tolerant=node.child("continue-on-error"),
+            continue_on_error=node.child("continue-on-error"),
         )
 
 
-def _github_step(node: YamlNode, shell: str) -> PipelineStep:
+def _parse_step(node: YamlNode, default_shell: str) -> PipelineStep:
     return PipelineStep(
-        node=node, script=node.child("run") or below(node, "with", "script"), shell=text_of(node.child("shell")) or shell
+        node=node,
+        script=node.child("run") or node_at(node, "with", "script"),
+        shell=scalar_text(node.child("shell")) or default_shell,
     )
 
 
-def _action(root: YamlNode) -> Job:
+def _parse_composite_action(root: YamlNode) -> Job:
     """Return the steps of a composite action as a single job."""
-    steps = below(root, "runs", "steps")
+    steps = node_at(root, "runs", "steps")
     return Job(
-        id="runs", node=root, place=(root.line, root.column), steps=tuple(_github_step(step, "") for step in items_of(steps))
+        id="runs",
+        node=root,
+        position=(root.line, root.column),
+        steps=tuple(_parse_step(step, "") for step in list_items(steps)),
     )
 
 
-_ORIGIN: Final = re.compile(
+_ORIGIN_HOST: Final = re.compile(
     r'^\[remote "origin"\][^\[]*?^\s*url\s*=\s*(?:\w+://)?(?:[^@/\s]*@)?(?P<host>\w[\w-]*\.[\w.-]+)[:/]', re.MULTILINE
 )
-_HOSTED: Final = ("github.com", ".github.com", ".ghe.com")
+_GITHUB_HOSTS: Final = ("github.com", ".github.com", ".ghe.com")
 
 
-def _server(folder: Path) -> str:
+def _self_hosted_origin(folder: Path) -> str:
     """Return the host of the repository's ``origin`` remote, or "" if it is hosted by GitHub or unknown."""
     config = folder / ".git/config"
-    found = _ORIGIN.search(config.read_text(encoding="utf-8", errors="replace")) if config.is_file() else None
+    found = _ORIGIN_HOST.search(config.read_text(encoding="utf-8", errors="replace")) if config.is_file() else None
     host = found["host"].lower() if found else ""
-    return "" if host.endswith(_HOSTED) else host
+    return "" if host.endswith(_GITHUB_HOSTS) else host

@@ -11,7 +11,7 @@ from typing import Literal
 
 from meshkit_chaos.config.yaml_nodes import YamlNode
 from meshkit_chaos.errors import Problem
-from meshkit_chaos.pipelines.definition import Definition, Job, PipelineStep
+from meshkit_chaos.pipelines.definition import Job, PipelineDefinition, PipelineStep
 from meshkit_chaos.pipelines.settings import Cluster
 
 Level = Literal["error", "warning"]
@@ -48,7 +48,7 @@ class CiPlatform(ABC):
     """Where the dashboard is published instead of a website; None if ``--pages`` is supported."""
 
     @abstractmethod
-    def parse(self, root: YamlNode, *, path: str, lines: tuple[str, ...]) -> Definition | None:
+    def parse(self, root: YamlNode, *, path: str, lines: tuple[str, ...]) -> PipelineDefinition | None:
         """Return the jobs and steps of a pipeline file, or None if the file is not for this platform."""
 
     @abstractmethod
@@ -56,7 +56,7 @@ class CiPlatform(ABC):
         """Return whether the step's script runs with ``errexit``, and whether with ``pipefail``."""
 
     @abstractmethod
-    def own_problems(self, definition: Definition) -> Iterable[Problem]:
+    def find_specific_problems(self, definition: PipelineDefinition) -> Iterable[Problem]:
         """Run the pipeline checks that apply only to this platform."""
 
     @abstractmethod
@@ -68,7 +68,7 @@ class CiPlatform(ABC):
         """Return whether a gate job can succeed without a decision, so that a release must also check its output ``open``."""
 
     @abstractmethod
-    def unique_artifact_hint(self, definition: Definition, job: Job, step: PipelineStep, name: str) -> str | None:
+    def unique_artifact_hint(self, definition: PipelineDefinition, job: Job, step: PipelineStep, name: str) -> str | None:
         """Return how to name an artifact so that a rerun can publish it, or None if a rerun can reuse the name."""
 
     @abstractmethod

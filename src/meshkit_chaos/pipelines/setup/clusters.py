@@ -7,12 +7,12 @@ from pathlib import Path
 from msgspec import structs
 
 from meshkit_chaos.errors import UsageError
-from meshkit_chaos.input_files import read_document, refused
+from meshkit_chaos.input_files import build_document_error, read_document
 from meshkit_chaos.pipelines.cluster_matrix import load_matrix
-from meshkit_chaos.pipelines.setup.secrets import secrets_of_runs
+from meshkit_chaos.pipelines.setup.secrets import load_environment_secrets
 
 
-def settings_of_matrix(folder: Path, name: str, platform: str) -> dict[str, object]:
+def load_matrix_settings(folder: Path, name: str, platform: str) -> dict[str, object]:
     """Load the clusters file ``name`` in ``folder``, and return the pipeline settings that follow from it.
 
     Each cluster also gets the secrets that its environment reads. Raises UsageError and DocumentError.
@@ -23,12 +23,15 @@ def settings_of_matrix(folder: Path, name: str, platform: str) -> dict[str, obje
     data = read_document(path)
     loaded = load_matrix(data, path=str(path), platform=platform)
     if loaded.value is None:
-        raise refused(loaded.problems, {str(path): data})
+        raise build_document_error(loaded.problems, {str(path): data})
     environments = tuple(dict.fromkeys(one.environment for one in loaded.value))
     files = {file for one in loaded.value for file in one.secret_files}
-    read = {one: [name for name in secrets_of_runs((folder / one,), platform) if name not in files] for one in environments}
+    env_secrets = {
+        one: [name for name in load_environment_secrets((folder / one,), platform) if name not in files] for one in environments
+    }
     clusters = tuple(
-        structs.replace(one, secrets=tuple(dict.fromkeys((*read[one.environment], *one.secrets)))) for one in loaded.value
+        structs.replace(one, secrets=tuple(dict.fromkeys((*env_secrets[one.environment], *one.secrets))))
+        for one in loaded.value
     )
     secrets = tuple(dict.fromkeys(secret for one in clusters for secret in one.secrets))
     return {"clusters": clusters, "environments": environments, "run_secrets": secrets}

@@ -8,14 +8,14 @@ from pathlib import Path
 from msgspec import Struct, structs
 
 from meshkit_chaos.errors import UsageError
-from meshkit_chaos.input_files import read_document, refused
+from meshkit_chaos.input_files import build_document_error, read_document
 from meshkit_chaos.pipelines.platforms.registry import PLATFORMS
 from meshkit_chaos.scenario.environment import EnvironmentDescription, SecretSource
 from meshkit_chaos.scenario.load import load_environment
 from meshkit_chaos.scenario.metric_sources import SecretRef
 
 
-def secrets_of_routes(path: Path, platform: str) -> dict[str, object]:
+def load_route_secrets(path: Path, platform: str) -> dict[str, object]:
     """Return the pipeline settings ``secrets`` and ``tickets`` for the channels of a routes file.
 
     GitHub's own token is not listed among the secrets, because every job has it.
@@ -25,48 +25,48 @@ def secrets_of_routes(path: Path, platform: str) -> dict[str, object]:
     data = read_document(path)
     loaded = load_routing(data, path=str(path))
     if loaded.value is None:
-        raise refused(loaded.problems, {str(path): data})
+        raise build_document_error(loaded.problems, {str(path): data})
     names = loaded.value.variables()
-    _possible(names, path, platform)
+    _check_secret_names(names, path, platform)
     token = PLATFORMS[platform].job_token
     return {"secrets": tuple(name for name in names if name != token), "tickets": token in names}
 
 
-def secrets_of_runs(paths: tuple[Path, ...], platform: str) -> tuple[str, ...]:
+def load_environment_secrets(paths: tuple[Path, ...], platform: str) -> tuple[str, ...]:
     """Return the secret variables that these environment files read, skipping missing and invalid files."""
     found: dict[str, None] = {}
     for path in paths:
-        described = load_environment(path.read_bytes(), path=str(path)).value if path.is_file() else None
-        if described is not None:
-            names = tuple(one.env for one in _references(described) if one.env)
-            _possible(names, path, platform)
+        environment = load_environment(path.read_bytes(), path=str(path)).value if path.is_file() else None
+        if environment is not None:
+            names = tuple(reference.env for reference in _find_secret_references(environment) if reference.env)
+            _check_secret_names(names, path, platform)
             found |= dict.fromkeys(names)
     return tuple(found)
 
 
-def files_of(described: EnvironmentDescription) -> tuple[str, ...]:
+def find_secret_files(environment: EnvironmentDescription) -> tuple[str, ...]:
     """Return the files that an environment reads secrets from."""
-    return tuple(dict.fromkeys(one.file for one in _references(described) if one.file))
+    return tuple(dict.fromkeys(reference.file for reference in _find_secret_references(environment) if reference.file))
 
 
-def _possible(names: tuple[str, ...], path: Path, platform: str) -> None:
+def _check_secret_names(names: tuple[str, ...], path: Path, platform: str) -> None:
     """Raise UsageError if the CI platform does not allow one of these secret names from the file ``path``."""
     for name in names:
         if hint := PLATFORMS[platform].secret_name_problem(name):
             raise UsageError(f"{path}: {name} cannot be a secret on {PLATFORMS[platform].title}", hint=hint)
 
 
-def _references(value: object) -> Iterator[SecretRef | SecretSource]:
+def _find_secret_references(value: object) -> Iterator[SecretRef | SecretSource]:
     """Yield all secret references that are nested in a value."""
     match value:
         case SecretRef() | SecretSource():
             yield value
         case Struct():
-            for below in structs.astuple(value):
-                yield from _references(below)
+            for child in structs.astuple(value):
+                yield from _find_secret_references(child)
         case dict():
-            for below in value.values():
-                yield from _references(below)
+            for child in value.values():
+                yield from _find_secret_references(child)
         case tuple():
-            for below in value:
-                yield from _references(below)
+            for child in value:
+                yield from _find_secret_references(child)

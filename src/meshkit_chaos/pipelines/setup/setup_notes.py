@@ -13,24 +13,24 @@ from msgspec import structs
 from meshkit_chaos.gate.policy_loader import load_policy
 from meshkit_chaos.pipelines.platforms.registry import PLATFORMS
 from meshkit_chaos.pipelines.settings import PipelineSettings
-from meshkit_chaos.pipelines.setup.requirements import needs
+from meshkit_chaos.pipelines.setup.requirements import describe_unmet_needs
 from meshkit_chaos.scenario.load import load_environment
 from meshkit_chaos.text_formatting import format_list
 
 
-def notes(platform: str, settings: PipelineSettings, folder: Path) -> Iterator[str]:
+def list_setup_notes(platform: str, settings: PipelineSettings, folder: Path) -> Iterator[str]:
     """Yield a sentence for each thing that the user must still set up for the pipelines, the most general first."""
     if not settings.install:
         yield "no command to install meshkit-chaos was given, so every job will fail; use --install, or edit chaos-setup"
     yield from PLATFORMS[platform].repository_notes(folder)
-    for name in _not_there(settings, folder):
+    for name in _missing_files(settings, folder):
         yield f"{name} does not exist yet; jobs that need it will fail until you add it"
     for name in settings.environments:
         path = folder / name
         # May be an environment id.
-        found = load_environment(path.read_bytes(), path=str(path)).value if path.is_file() else None
-        if found is not None:
-            yield from needs(found, name, _on_its_runners(settings, name), folder)
+        environment = load_environment(path.read_bytes(), path=str(path)).value if path.is_file() else None
+        if environment is not None:
+            yield from describe_unmet_needs(environment, name, _with_cluster_runners(settings, name), folder)
         elif path.is_file():
             yield (
                 f"{name} has errors, so no nightly run can use it; fix them (`meshkit-chaos lint {name}`), and generate the "
@@ -38,27 +38,27 @@ def notes(platform: str, settings: PipelineSettings, folder: Path) -> Iterator[s
             )
     where = PLATFORMS[platform].secrets_place
     if settings.clusters:
-        yield from _of_clusters(platform, settings, folder / settings.policy)
+        yield from _cluster_notes(platform, settings, folder / settings.policy)
     shared = () if settings.clusters else settings.run_secrets
-    for who, names in (("the scenario runs read", shared), ("the notification jobs read", settings.secrets)):
+    for readers, names in (("the scenario runs read", shared), ("the notification jobs read", settings.secrets)):
         if names:
-            yield f"{who} {', '.join(names)}: create secrets with these names in {where}"
+            yield f"{readers} {', '.join(names)}: create secrets with these names in {where}"
     if settings.routes:
         if not _has_schedule(folder / settings.policy):
             yield f"{settings.policy} has no schedule for the nightly run (`nightly:`); chaos-watch will fail until you add one"
         yield f"{PLATFORMS[platform].schedule_warning}; also run `notify watch` from another scheduler"
 
 
-def _on_its_runners(settings: PipelineSettings, environment: str) -> PipelineSettings:
+def _with_cluster_runners(settings: PipelineSettings, environment: str) -> PipelineSettings:
     """Return the settings with ``runs_on`` set, if every cluster of the environment has its own runner.
 
     What hosted runners lack is irrelevant in that case.
     """
-    runners = [one.runs_on for one in settings.clusters if one.environment == environment]
+    runners = [cluster.runs_on for cluster in settings.clusters if cluster.environment == environment]
     return structs.replace(settings, runs_on=runners[0]) if runners and all(runners) else settings
 
 
-def _of_clusters(platform: str, settings: PipelineSettings, policy: Path) -> Iterator[str]:
+def _cluster_notes(platform: str, settings: PipelineSettings, policy: Path) -> Iterator[str]:
     """Yield notes on each cluster's secrets, and on clusters whose results the gate policy does not require."""
     for cluster in settings.clusters:
         yield from PLATFORMS[platform].cluster_secret_notes(cluster)
@@ -68,7 +68,7 @@ def _of_clusters(platform: str, settings: PipelineSettings, policy: Path) -> Ite
         yield f"the gate opens without a result from {format_list(others)}: add them to a requirement's `clusters:`"
 
 
-def _not_there(settings: PipelineSettings, folder: Path) -> list[str]:
+def _missing_files(settings: PipelineSettings, folder: Path) -> list[str]:
     """Return the YAML files that the pipelines read but that do not exist in ``folder``."""
     return [name for name in settings.documents if not (folder / name).exists()]
 

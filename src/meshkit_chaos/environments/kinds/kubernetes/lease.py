@@ -12,7 +12,7 @@ from collections.abc import Awaitable, Callable, Mapping
 from http import HTTPStatus
 from typing import Final
 
-from meshkit_chaos.environments.kinds.kubernetes.client.api import ApiError, KubeApi
+from meshkit_chaos.environments.kinds.kubernetes.client.api import ApiRefusal, KubeApi
 from meshkit_chaos.environments.kinds.kubernetes.client.resources import (
     LEASES,
     KubeObject,
@@ -75,7 +75,7 @@ class NamespaceLease:
             self._keep(
                 await self._api.create(LEASES.path(self._namespace), LEASES.new({"name": LEASE_NAME}, spec=self._build_spec()))
             )
-        except ApiError as error:
+        except ApiRefusal as error:
             if error.status != HTTPStatus.CONFLICT:
                 raise
             raise self._busy_error("another run, which started just before this one") from None
@@ -85,7 +85,7 @@ class NamespaceLease:
 
         A missing permission to read the Lease is ignored here, and reported later with all other missing permissions.
         """
-        with contextlib.suppress(ApiError):
+        with contextlib.suppress(ApiRefusal):
             self._raise_if_held(await self._api.get(self._path))
 
     def _raise_if_held(self, lease: KubeObject) -> None:
@@ -146,7 +146,7 @@ class NamespaceLease:
                 found["metadata"]["annotations"] = {key: text for key, text in annotations.items() if text}
                 try:
                     await self._api.replace(self._path, {**found, "spec": self._build_spec()})
-                except ApiError as error:
+                except ApiRefusal as error:
                     if error.status != HTTPStatus.CONFLICT or not retries_left:
                         raise
                 else:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator
 
-from meshkit_chaos.environments.kinds.kubernetes.client.api import DRY_RUN, ApiError, KubeApi
+from meshkit_chaos.environments.kinds.kubernetes.client.api import DRY_RUN, ApiRefusal, KubeApi
 from meshkit_chaos.environments.kinds.kubernetes.client.resources import (
     ACCESS_REVIEWS,
     NETWORK_CHAOS,
@@ -79,7 +79,7 @@ async def _try_admission(api: KubeApi, label: str, path: str, trial: KubeObject)
     """Create an object with ``dryRun``, and return the reason why the cluster rejects it, or "" if it is admitted."""
     try:
         await api.create(path, trial, DRY_RUN)
-    except ApiError as error:
+    except ApiRefusal as error:
         return f"the cluster does not admit {label}: {error.said} ({error.hint})".removesuffix(" ()")
     return ""
 

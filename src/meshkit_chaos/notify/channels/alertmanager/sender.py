@@ -14,7 +14,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import Any, ClassVar, Final
 
-from meshkit_chaos.clock import iso
+from meshkit_chaos.clock import format_iso
 from meshkit_chaos.notify.channels.channel_settings import Channel
 from meshkit_chaos.notify.channels.send_only import SendOnlySender
 from meshkit_chaos.notify.channels.sender_context import SenderContext
@@ -134,8 +134,8 @@ class AlertmanagerSender(SendOnlySender):
         alert: dict[str, Any] = {
             "labels": _build_labels(first),
             "annotations": _build_annotations(message),
-            "startsAt": iso(first.at),
-            "endsAt": iso(self._end_time(action)),
+            "startsAt": format_iso(first.at),
+            "endsAt": format_iso(self._end_time(action)),
         }
         if message.links and message.links[0].url:
             alert["generatorURL"] = message.links[0].url

@@ -14,7 +14,7 @@ from typing import Any, ClassVar, Final
 
 import msgspec
 
-from meshkit_chaos.clock import iso
+from meshkit_chaos.clock import format_iso
 from meshkit_chaos.errors import CannotRun
 from meshkit_chaos.notify.channels.channel_settings import Channel
 from meshkit_chaos.notify.channels.github.issue_markdown import MAX_CHARS, parse_handle, render_issue_text, utf16_length
@@ -122,7 +122,7 @@ class GitHubTracker:
 
     def comments(self, reference: str, *, since: int) -> Iterator[str]:
         """Yield the text of an issue's comments from trusted authors, starting at ``since`` (wall-clock ns)."""
-        query = {"since": f"{iso(max(since, 0))[:19]}Z"}
+        query = {"since": f"{format_iso(max(since, 0))[:19]}Z"}
         for comment in self._paginate(f"{self._issues_url}/{reference}/comments", query, pages=_MAX_COMMENT_PAGES):
             if self._is_trusted(comment):
                 yield str(comment.get("body") or "")

@@ -15,7 +15,7 @@ from typing import Any, ClassVar, Final, Literal
 
 import msgspec
 
-from meshkit_chaos.clock import iso
+from meshkit_chaos.clock import format_iso
 from meshkit_chaos.notify.channels.channel_settings import Channel
 from meshkit_chaos.notify.channels.send_only import SendOnlySender, read_secret_url
 from meshkit_chaos.notify.channels.sender_context import SenderContext
@@ -133,7 +133,7 @@ def build_webhook_body(action: NotifyAction) -> tuple[dict[str, Any], tuple[str,
         occasion=action.occasion,
         channel=sanitise_text(action.channel[:200]),
         thread=sanitise_text(action.qualify_key(action.thread[:500])),
-        decided_at=iso(action.at),
+        decided_at=format_iso(action.at),
         reason=sanitise_line(action.reason, 2000),
         loud=action.loud,
         edits=action.edits,

@@ -1,6 +1,6 @@
 """The operations of the Kubernetes API, on URL paths and plain dictionaries.
 
-Raises ``ApiError`` with the server's own message, and EnvironmentProblem if the server does not respond.
+Raises ``ApiRefusal`` with the server's own message, and EnvironmentProblem if the server does not respond.
 """
 
 from __future__ import annotations
@@ -41,7 +41,7 @@ _HINTS: Final = {
 }
 
 
-class ApiError(EnvironmentProblem):
+class ApiRefusal(EnvironmentProblem):
     """The API server rejected a request. ``status`` is the HTTP status code."""
 
     def __init__(self, request: str, response: httpx2.Response) -> None:
@@ -86,7 +86,7 @@ class KubeApi:
         """Return the object at a path, or None if the object or its resource type does not exist."""
         try:
             return await self.get(path, query)
-        except ApiError as error:
+        except ApiRefusal as error:
             if error.status != HTTPStatus.NOT_FOUND:
                 raise
             return None
@@ -99,7 +99,7 @@ class KubeApi:
         """Return the log of the pod at this API path. Empty if the pod is gone or has no such log yet."""
         try:
             return await self.request("GET", f"{pod}/log", query=query)
-        except ApiError as error:
+        except ApiRefusal as error:
             if error.status not in {HTTPStatus.NOT_FOUND, HTTPStatus.BAD_REQUEST}:
                 raise
             return b""
@@ -122,7 +122,7 @@ class KubeApi:
         options = {"apiVersion": "v1", "kind": "DeleteOptions", **({"preconditions": {"uid": uid}} if uid else {})}
         try:
             await self.request("DELETE", path, body=options)
-        except ApiError as error:
+        except ApiRefusal as error:
             if error.status not in {HTTPStatus.NOT_FOUND, HTTPStatus.CONFLICT}:
                 raise
 
@@ -195,7 +195,7 @@ class KubeApi:
             if not retries_left or retry_after is None or retry_after > _MAX_RETRY_AFTER_S:
                 break
             await asyncio.sleep(retry_after)
-        raise ApiError(f"{method} {path}", response)
+        raise ApiRefusal(f"{method} {path}", response)
 
     async def _send_once(self, method: str, target: str, body: KubeObject | None) -> httpx2.Response:
         """Send one request without retries, read the response, and note the server's clock offset."""

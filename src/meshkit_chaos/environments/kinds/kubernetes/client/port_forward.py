@@ -20,7 +20,7 @@ from wsproto import ConnectionType
 from wsproto.connection import Connection
 from wsproto.events import BytesMessage, CloseConnection, Ping
 
-from meshkit_chaos.environments.kinds.kubernetes.client.api import ApiError
+from meshkit_chaos.environments.kinds.kubernetes.client.api import ApiRefusal
 from meshkit_chaos.environments.kinds.kubernetes.client.connection import ApiConnection
 from meshkit_chaos.environments.kinds.kubernetes.client.resources import PODS
 from meshkit_chaos.errors import EnvironmentProblem
@@ -90,7 +90,7 @@ class PortForwarder:
             await response.aread()
         except (httpx2.HTTPError, EnvironmentProblem) as error:
             raise _TunnelUnavailable(f"the port-forward failed: {str(error) or type(error).__name__}") from None
-        rejection = ApiError("a port-forward", response)
+        rejection = ApiRefusal("a port-forward", response)
         pod_is_gone = rejection.status in _POD_GONE_STATUSES or any(words in rejection.said for words in _POD_GONE_MESSAGES)
         raise (ConnectionRefusedError if pod_is_gone else _TunnelUnavailable)(rejection.message)
 
