@@ -22,6 +22,7 @@ nav:
   - Measure: [measuring.md, queries.md, prometheus.md, verdicts.md]
   - Automate: [ci.md, gate.md, history.md, operating.md]
   - Follow up: [notifications.md, channels.md, dashboard.md, bisect.md]
+  - Use it from Python: [python-api.md, plugins.md]
   - Reference:
       - reference/cli.md
       - reference/exit-codes.md

@@ -214,7 +214,7 @@ class _DiesWhileRead:
     def __init__(self, runner: subprocess.Popen[bytes]) -> None:
         self._runner = runner
 
-    def deadline(self) -> int:
+    def read_deadline(self) -> int:
         self._runner.kill()
         self._runner.wait()
         return 0
@@ -312,7 +312,7 @@ class _NothingDue:
 
     finished = False
 
-    def deadline(self) -> None:
+    def read_deadline(self) -> None:
         return None
 
 

@@ -55,7 +55,7 @@ DECISIONS: Final = (
     r"[A-Z].*\.",
 )
 
-DOCUMENTS: Final = sorted(file for room in ("scenario", "gate", "deliver") for file in (TESTS / room / "bad").glob("*.yaml"))
+DOCUMENTS: Final = sorted(file for room in ("scenario", "gate", "notify") for file in (TESTS / room / "bad").glob("*.yaml"))
 NOW: Final = 1_785_000_000 * 10**9
 
 
