@@ -17,7 +17,7 @@ from meshkit_chaos.campaign.scenario_tests import (
 from meshkit_chaos.judge.verdict import Verdict
 from meshkit_chaos.scenario.environment import EnvironmentDescription
 from meshkit_chaos.scenario.load import load_environment, load_scenarios
-from meshkit_chaos.scenario.load_tests import load_tests, tested_scenarios
+from meshkit_chaos.scenario.load_tests import load_tests, scenarios_under_test
 from meshkit_chaos.scenario.model import ScenarioFile
 from meshkit_chaos.scenario.simulated_world import ExpectedResult
 from thoroughness import examples, some
@@ -68,7 +68,7 @@ def rehearsed(folder: Path, test: str, file: ScenarioFile | None = None) -> Scen
     loaded = load_tests(document.encode(), path="t.yaml", scenarios=about, environment=lab())
     assert loaded.value is not None, loaded.problems
     one = loaded.value.tests[0]
-    return run_scenario_test(one, tested_scenarios(one, about.scenarios)[0], lab(), folder=folder / "run", base=folder)
+    return run_scenario_test(one, scenarios_under_test(one, about.scenarios)[0], lab(), folder=folder / "run", base=folder)
 
 
 KILLED = "scenario: leader-killed"

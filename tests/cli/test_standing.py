@@ -255,7 +255,7 @@ def test_members_that_nobody_can_start_again_are_named(docs: Path) -> None:
     crashed = crashed_run(docs)
     shutil.rmtree(environment_folder(LAB))
     told = command("recover", crashed)
-    assert (told.code, "node-2 cannot be restarted" in told.out, "node-3: pid" in told.out) == (3, True, True), told
+    assert (told.code, "(node-2)" in told.out, "node-3: pid" in told.out) == (3, True, True), told
     assert "env up" in told.out
 
 

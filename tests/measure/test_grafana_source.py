@@ -80,7 +80,7 @@ def test_the_proxy_measures_the_clock_of_prometheus_and_a_query_that_of_grafana(
 @pytest.mark.parametrize("step_ms", [1000, 15_000])
 def test_samples_on_steps_are_refused(step_ms: int, golden) -> None:
     """Grafana may put samples on a grid: then they are not those that were scraped, and there is no round at all."""
-    seen, _ = seen_through(GrafanaSettings(uid="abc", via="query"), restep_ms=step_ms, seconds=20)
+    seen, _ = seen_through(GrafanaSettings(uid="abc", via="query"), align_step_ms=step_ms, seconds=20)
     assert not [round_ for round_ in seen.rounds if not round_.failed]
     if step_ms == 1000:
         assert seen.problems() == golden

@@ -231,7 +231,7 @@ def test_a_mail_has_only_the_headers_that_we_made(message: Message, loud: bool) 
     """Nothing in a message adds a header or a recipient that is no owner of the routes file."""
     here = opened(mail_settings(25), {}, Path())
     one: NotifyAction = action("first-failure", message=message, loud=loud)
-    mail, _ = here._mail(one, ())  # type: ignore[attr-defined]  # the headers are the subject here
+    mail, _ = here._build_mail(one, ())  # type: ignore[attr-defined]  # the headers are the subject here
     head = mail.as_bytes().partition(b"\r\n\r\n")[0].decode("ascii")
     names = [line.partition(":")[0] for line in head.split("\r\n") if not line.startswith((" ", "\t"))]
     ours = ["From", "To", "Cc", "Subject", "Date", "Message-ID", "Auto-Submitted", "X-Meshkit-Chaos-Occasion"]

@@ -217,12 +217,12 @@ def test_what_cannot_be_looked_for_is_held(stage: Stage, golden) -> None:
 def test_a_channel_that_holds_never_repeats(stage: Stage, answer: str) -> None:
     """``hold``: whether the connection broke or the sender died, a person decides."""
     stage.put(action("a"))
-    sender = stage.sender(answer, when_unsure="hold")
+    sender = stage.sender(answer, ambiguity_policy="hold")
     try:
         stage.courier(sender).step()
     except Killed:
         stage.world.pass_by(PATIENCE.lease.ns)
-    stage.drain(stage.courier(stage.sender(when_unsure="hold")))
+    stage.drain(stage.courier(stage.sender(ambiguity_policy="hold")))
     assert stage.row("a").held
     assert stage.row("a").not_before == HELD
     assert len(stage.service.requests) == 1
@@ -233,11 +233,11 @@ def test_a_channel_that_repeats_says_so(stage: Stage, answer: str) -> None:
     """``repeat``: at least once; after an unsure attempt it may come twice."""
     stage.put(action("a"))
     try:
-        stage.courier(stage.sender(answer, when_unsure="repeat")).step()
+        stage.courier(stage.sender(answer, ambiguity_policy="repeat")).step()
     except Killed:
         assert stage.row("a").delivery.state == "sending"
         stage.world.pass_by(PATIENCE.lease.ns)
-    stage.drain(stage.courier(stage.sender(when_unsure="repeat")))
+    stage.drain(stage.courier(stage.sender(ambiguity_policy="repeat")))
     assert stage.row("a").delivery.state == "delivered"
     assert stage.service.count("a") == 1 + (answer in ("arrived", "killed after"))
 
@@ -271,7 +271,7 @@ def test_a_late_answer_of_a_slow_sender_is_still_true(stage: Stage) -> None:
     slow, outbox = stage.courier(), stage.outbox
     claim = slow._claims.claim("slow")
     stage.world.pass_by(PATIENCE.lease.ns)
-    stage.courier(stage.sender(when_unsure="look")).step()
+    stage.courier(stage.sender(ambiguity_policy="look")).step()
     assert stage.row("a").delivery.state == "ambiguous"
     assert claim is not None
     assert not isinstance(claim, Wait)

@@ -244,7 +244,7 @@ def test_threads_hold_where_a_domain_is_long(tmp_path: Path) -> None:
     domain = "notifications.chaos-engineering.platform.production.eu-central-1.acme.example"
     here = opened(mail_settings(25, sender=f"chaos@{domain}"), {}, tmp_path)
     told = tuple(Delivery(action=action("first-failure", number), state="delivered") for number in range(1, 4))
-    mail, _ = here._mail(action("still-failing", 9), told)  # type: ignore[attr-defined]  # the bytes are the subject here
+    mail, _ = here._build_mail(action("still-failing", 9), told)  # type: ignore[attr-defined]  # the bytes are the subject here
     first = here._id(told[0].action.key)  # type: ignore[attr-defined]  # as above
     written = mail.as_bytes()
     assert f"\r\nIn-Reply-To: {first}\r\nReferences: {first}\r\n <".encode() in written
@@ -255,7 +255,7 @@ def test_threads_hold_where_a_domain_is_long(tmp_path: Path) -> None:
 def test_a_mail_is_dated_when_it_is_sent(tmp_path: Path) -> None:
     """Readers sort by the date: what waited for days would stand below what was read already."""
     here = opened(mail_settings(25), {}, tmp_path)
-    mail, _ = here._mail(action("test", at=START - 4 * 24 * 3600 * 10**9), ())  # type: ignore[attr-defined]  # as above
+    mail, _ = here._build_mail(action("test", at=START - 4 * 24 * 3600 * 10**9), ())  # type: ignore[attr-defined]  # as above
     assert mail["Date"] == "Thu, 01 Jan 2026 00:00:00 +0000"
 
 
@@ -272,7 +272,7 @@ def test_addresses_that_not_every_server_takes(address: str, tmp_path: Path, gol
 
 def parsed(here: Sender, message: Message) -> EmailMessage:
     """The mail that would be sent, as a reader's program sees it."""
-    mail, _ = here._mail(action("test", message=message), ())  # type: ignore[attr-defined]  # the bytes are the subject here
+    mail, _ = here._build_mail(action("test", message=message), ())  # type: ignore[attr-defined]  # the bytes are the subject here
     found = email.message_from_bytes(mail.as_bytes(), policy=default)
     assert isinstance(found, EmailMessage)
     return found

@@ -163,22 +163,18 @@ def bisect_command(
     )
     has_history = history != DEFAULT_HISTORY or Path(DEFAULT_HISTORY).exists()
     if good is None and not has_history:
-        raise UsageError(
-            "bisect needs a commit on which the scenario passes",
-            hint="pass one with --good, or pass a history of runs with --history",
-        )
+        hint = "pass one with --good, or pass a history of runs with --history"
+        raise UsageError("bisect needs a commit on which the scenario passes", hint=hint)
     night = find_failed_night(options, name, history=history, branch=branch, new=new) if has_history else None
     if night is None and (good is None or new):
-        logger.warning(
-            f"nothing to search: the history has no {'new ' if new else ''}failure with a commit in this environment"
-        )
+        failure = "new failure" if new else "failure"
+        logger.warning(f"nothing to search: the history has no {failure} with a commit in this environment")
         if form == "json":
             click.echo("null")
         return 0
     result = run_bisect(options, asked, night)
-    click.echo(
-        format_json(to_plain_data(result)) if form == "json" else f"\n{format_bisect_text(result)}\nAll runs: {out / PAGE}"
-    )
+    text = f"\n{format_bisect_text(result)}\nAll runs: {out / PAGE}"
+    click.echo(format_json(to_plain_data(result)) if form == "json" else text)
     return 0 if result.is_conclusive else _EXIT_UNFINISHED
 
 

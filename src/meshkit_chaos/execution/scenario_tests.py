@@ -93,10 +93,10 @@ def run_test_file(test_file: LoadedTestFile, *, strict: bool) -> ScenarioTestRep
 
 def _pair_tests_with_scenarios(test_file: LoadedTestFile) -> Iterator[tuple[ScenarioTest, Scenario]]:
     """Yield each test with each scenario that it applies to, in file order."""
-    from meshkit_chaos.scenario.load_tests import tested_scenarios  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.scenario.load_tests import scenarios_under_test  # noqa: PLC0415  # start-up time
 
     for test in test_file.tests.tests:
-        scenarios = tested_scenarios(test, test_file.scenarios.scenarios)
+        scenarios = scenarios_under_test(test, test_file.scenarios.scenarios)
         if test.record is not None:
             scenarios = (_find_scenario_for_recording(test, test_file),)
         for scenario in scenarios:

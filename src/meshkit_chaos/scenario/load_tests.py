@@ -65,7 +65,7 @@ def load_tests(
         if environment is not None:
             _lint_environment_references(test.world, environment, at=place.child("world"))
         if scenarios is not None and environment is not None and test.record is None:
-            tested, members = tested_scenarios(test, scenarios.scenarios), len(environment.members)
+            tested, members = scenarios_under_test(test, scenarios.scenarios), len(environment.members)
             lint_counted_probes(test.world, tested, members=members, at=place.child("world"))
     return make_load_result(value, merge_with_yaml_problems(parsed, findings.problems))
 
@@ -77,7 +77,7 @@ def shared_test_settings(data: bytes, *, path: str) -> dict[str, Any]:
     return {key: written[key] for key in ("series", "roles", "probes") if key in written}
 
 
-def tested_scenarios(test: ScenarioTest, known: Sequence[Scenario]) -> tuple[Scenario, ...]:
+def scenarios_under_test(test: ScenarioTest, known: Sequence[Scenario]) -> tuple[Scenario, ...]:
     """Return the scenarios that a test applies to.
 
     The result is empty for a recorded run without a scenario id, because the record supplies the id.
@@ -95,7 +95,7 @@ def _lint_scenario_references(test: ScenarioTest, known: Sequence[Scenario], *, 
             "MC201", f"unknown scenario {test.scenario!r}", hint=_hint_for_unknown_name(at, test.scenario, ids)
         )
         return
-    tested = tested_scenarios(test, known)
+    tested = scenarios_under_test(test, known)
     if not tested:
         return
     objectives = sorted({objective.id for scenario in tested for objective in scenario.objectives})

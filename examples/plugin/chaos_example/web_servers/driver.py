@@ -120,6 +120,10 @@ class WebServers:
         """Observe the members separately. A member that cannot be observed would get an EnvironmentProblem instead."""
         return await self.observe()
 
+    async def holders(self, role: str) -> frozenset[str]:
+        """Return the members that have a role. These servers have none."""
+        return frozenset()
+
     async def quiesce(self) -> tuple[str, ...]:
         """Stop any action that a dead runner left in progress, and return those that remain. This kind leaves none."""
         return ()

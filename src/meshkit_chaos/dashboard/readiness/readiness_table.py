@@ -172,20 +172,13 @@ def build_readiness(
     A scenario that has only run in pull requests is not missing on a protected branch (see ``rank``). A scenario that a
     protected branch has removed (see ``retired``) does not block that branch.
     """
-    by_scenario: dict[str, list[ResultCell]] = {}
-    by_invocation: dict[str, list[ResultCell]] = {}
-    for cell in sorted(cells, key=lambda one: (one.at, one.invocation), reverse=True):
-        by_scenario.setdefault(cell.scenario, []).append(cell)
-        by_invocation.setdefault(cell.invocation, []).append(cell)
+    by_scenario, by_invocation = _group_cells(cells)
     evaluator = StatusEvaluator(
         releases, by_scenario, key=key, now=now, max_age=max_age, here=here, compare=compare, waivers=waivers
     )
     needed = tuple(required) if releases else ()
     spellings = first_spellings((*needed, *(module for one in known for module in one.modules or (NO_MODULE,))))
-    modules: dict[str, list[PastScenario]] = {spellings[name_key(module)]: [] for module in needed}
-    for one in known:
-        for module_key in first_spellings(one.modules or (NO_MODULE,)):
-            modules.setdefault(spellings[module_key], []).append(one)
+    modules = _group_by_module(known, needed, spellings)
     proposed = _find_unmerged_scenarios(releases, known, by_scenario, rank)
     columns = [
         {
@@ -226,6 +219,27 @@ def build_readiness(
         summaries=summaries,
         watched=watched,
     )
+
+
+def _group_cells(cells: Iterable[ResultCell]) -> tuple[dict[str, list[ResultCell]], dict[str, list[ResultCell]]]:
+    """Group the results by scenario and by invocation, newest first."""
+    by_scenario: dict[str, list[ResultCell]] = {}
+    by_invocation: dict[str, list[ResultCell]] = {}
+    for cell in sorted(cells, key=lambda one: (one.at, one.invocation), reverse=True):
+        by_scenario.setdefault(cell.scenario, []).append(cell)
+        by_invocation.setdefault(cell.invocation, []).append(cell)
+    return by_scenario, by_invocation
+
+
+def _group_by_module(
+    known: Sequence[PastScenario], needed: Sequence[str], spellings: Mapping[str, str]
+) -> dict[str, list[PastScenario]]:
+    """Group the scenarios by module. A required module is included even if it has no scenario."""
+    modules: dict[str, list[PastScenario]] = {spellings[name_key(module)]: [] for module in needed}
+    for one in known:
+        for module_key in first_spellings(one.modules or (NO_MODULE,)):
+            modules.setdefault(spellings[module_key], []).append(one)
+    return modules
 
 
 def _modules_without_faults(rows: Sequence[ReadinessRow]) -> tuple[str, ...]:

@@ -1,0 +1,1 @@
+"""Turn validated files into frozen values, with every default filled in."""
