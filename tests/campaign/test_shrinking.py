@@ -112,7 +112,7 @@ def test_chance_does_not_take_what_is_needed(rate: float) -> None:
         def fails(form: Scenario, draw: random.Random = draw) -> bool:
             return draw.random() < (rate if {"c", "d"} <= set(removable_step_ids(form.steps)) else rate / 50)
 
-        found = search(fails, first=60, confirm=12)
+        found = search(fails, first=60, confirm_runs=12)
         wrong += not {"c", "d"} <= set(removable_step_ids(found.scenario.steps))
     assert wrong <= 1
 

@@ -253,7 +253,7 @@ class Says:
     def __init__(self, answer: bytes) -> None:
         self.answer = answer
 
-    async def ask(self, method: str, path: str, **_: object) -> bytes:
+    async def request(self, method: str, path: str, **_: object) -> bytes:
         return self.answer
 
     def quoted(self, texts: list[str]) -> tuple[str, ...]:

@@ -155,12 +155,11 @@ def test_the_mesh_under_test_may_change() -> None:
 
 
 COMPARED_WHOLE = {
-    "StateCheck",
-    "ServerAccess", "Band", "BasicAuth", "BinaryDescription", "BlastRadius", "CertificateSettings", "CheckPrerequisite", "CommandCheck",
-    "DrainSettings", "ExternalMetrics", "GrafanaSettings", "HttpCheck", "IndicatorPrerequisite", "JoinedTemplate", "LeaderLease", "LeverCommand",
-    "MemberDescription", "MembersPrerequisite", "MembershipCall", "MembershipDescription", "MembershipList",
-    "NamedLeverDescription", "NetworkSettings", "ObserveSettings", "Probe", "Ramp", "ReadinessCheck", "Repeats", "SecretRef", "SecretSource",
-    "SimulatedMesh", "TcpCheck", "TlsFiles",
+    "Band", "BasicAuth", "BinaryDescription", "BlastRadius", "CertificateSettings", "CheckPrerequisite", "CommandCheck",
+    "DrainSettings", "ExternalMetrics", "GrafanaSettings", "HttpCheck", "IndicatorPrerequisite", "JoinedTemplate",
+    "LeaderLease", "LeverCommand", "MemberDescription", "MembersPrerequisite", "MembershipCall", "MembershipDescription",
+    "MembershipList", "NamedLeverDescription", "NetworkSettings", "ObserveSettings", "Probe", "Ramp", "ReadinessCheck",
+    "Repeats", "SecretRef", "SecretSource", "ServerAccess", "SimulatedMesh", "StateCheck", "TcpCheck", "TlsFiles",
 }  # fmt: skip
 """Parts of which any change counts, or none: a key more in them needs no rule."""
 

@@ -138,7 +138,7 @@ def test_the_bill_of_materials_is_part_of_the_facts(built: Path, tmp_path: Path,
     bill = tmp_path / "mesh.cdx.json"
     bill.write_bytes(b"{}")
     copy = binary_copy_path(str(tmp_path), "mesh")
-    words = {"name": "mesh", "wanted": "linux-x64"}
+    words = {"name": "mesh", "runtime": "linux-x64"}
     facts = copy_and_verify(built, copy, requirement="required", sbom=bill, **words)
     assert facts.sbom == hashlib.sha256(b"{}").hexdigest()
     bill.unlink()

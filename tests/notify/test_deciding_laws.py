@@ -6,6 +6,7 @@ import random
 from collections import Counter
 from typing import Any
 
+import pytest
 from hypothesis import Phase, given, settings
 from hypothesis import strategies as st
 from notify_worlds import DAY, START, Shown, World, routes
@@ -38,6 +39,9 @@ def _shown(draw: st.DrawFn, number: int) -> Shown:
     if odd == 2:
         changes["invalidated"] = "the lab was down"
     return Shown(f"s{number}", verdict, draw(MISSED), module=f"m{number % 2}", indicator=f"i{number}", **changes)
+
+
+pytestmark = pytest.mark.filterwarnings("ignore:Generating overly large repr")  # a story holds a whole history
 
 
 @st.composite

@@ -68,7 +68,7 @@ def test_a_slow_channel_stops_no_other(tmp_path: Path) -> None:
         heard = RecordingObserver()
 
         class LettingGo(RecordingObserver):
-            def tried(self, told: Delivery) -> None:
+            def on_attempt(self, told: Delivery) -> None:
                 heard.on_attempt(told)
                 if len(heard.attempts) == 3:
                     slow.let.set()

@@ -86,5 +86,5 @@ def test_a_default_that_is_shown_is_read_as_that_default() -> None:
 def test_a_key_that_fills_a_field_is_read() -> None:
     """No key is bound to a kind of value that nobody fills from a text: what people write there would be lost."""
     sources = (path.read_text() for path in Path(meshkit_chaos.__file__).parent.rglob("*.py"))
-    kinds = {kind for source in sources for kind in re.findall(r"\bfilled\(\s*(\w+),", source)}
+    kinds = {kind for source in sources for kind in re.findall(r"\bbuild_value\(\s*(\w+),", source)}
     assert {place: fills.kind.__name__ for place, _, fills in bound() if fills.kind.__name__ not in kinds} == {}

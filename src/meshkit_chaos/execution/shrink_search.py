@@ -6,7 +6,6 @@ from collections.abc import Callable
 from contextlib import closing
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any
 
 from meshkit_chaos.campaign.campaign import Campaign, RunExecutor
 from meshkit_chaos.campaign.failure_statistics import SequentialTest
@@ -82,7 +81,7 @@ def shrink_run(
             options.out,
             execute=lease.guard(run_target.execute) if lease else run_target.execute,
             error_rate=options.error_rate,
-            most=options.max_runs,
+            max_runs=options.max_runs,
             budget=options.budget,
             resume=options.resume,
         )
@@ -254,7 +253,15 @@ def _build_candidate_validator(scenario: Scenario, run_target: RunTarget, seed: 
 
 
 def _open_attempts(
-    failed: FailedRun, run_target: RunTarget, out: Path, *, execute: RunExecutor, error_rate: float, **limits: Any
+    failed: FailedRun,
+    run_target: RunTarget,
+    out: Path,
+    *,
+    execute: RunExecutor,
+    error_rate: float,
+    max_runs: int | None,
+    budget: Duration | None,
+    resume: bool,
 ) -> ShrinkAttempts:
     """Create the object that executes and records the runs of a shrink search in ``out``."""
     from meshkit_chaos.campaign.shrink_attempts import ShrinkAttempts, ShrinkStarted  # noqa: PLC0415  # start-up time
@@ -268,7 +275,14 @@ def _open_attempts(
         environment=run_target.description.digest,
         error=error_rate,
     )
-    return ShrinkAttempts(_build_campaign(failed, run_target, out, execute), started, clock=SystemClock(), **limits)
+    return ShrinkAttempts(
+        _build_campaign(failed, run_target, out, execute),
+        started,
+        clock=SystemClock(),
+        max_runs=max_runs,
+        budget=budget,
+        resume=resume,
+    )
 
 
 def _build_campaign(failed: FailedRun, run_target: RunTarget, out: Path, execute: RunExecutor) -> Campaign:
