@@ -168,7 +168,7 @@ def attached(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[kit.Ca
     stop = '  stop: {do: [%s, -I, -S, lever.py, stop, "${member.name}", "${member.port.http}"], undo_with: start}\n  pause:'
     mesh.write_environment(lambda text: text.replace("  pause:", stop % sys.executable, 1))
     state = attach(
-        load_environment_alone(mesh.folder / "mesh.yaml"), {}, environment_id=mesh.name, allow=True, wait=Duration(0)
+        load_environment_alone(mesh.folder / "mesh.yaml"), {}, environment_id=mesh.name, allow_commands=True, wait=Duration(0)
     )
     folder = environment_folder(mesh.name)
 

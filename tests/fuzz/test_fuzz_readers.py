@@ -256,7 +256,7 @@ class Says:
     async def request(self, method: str, path: str, **_: object) -> bytes:
         return self.answer
 
-    def quoted(self, texts: list[str]) -> tuple[str, ...]:
+    def sanitize_all(self, texts: list[str]) -> tuple[str, ...]:
         return tuple(texts)
 
 

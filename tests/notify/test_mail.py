@@ -245,7 +245,7 @@ def test_threads_hold_where_a_domain_is_long(tmp_path: Path) -> None:
     here = opened(mail_settings(25, sender=f"chaos@{domain}"), {}, tmp_path)
     told = tuple(Delivery(action=action("first-failure", number), state="delivered") for number in range(1, 4))
     mail, _ = here._build_mail(action("still-failing", 9), told)  # type: ignore[attr-defined]  # the bytes are the subject here
-    first = here._id(told[0].action.key)  # type: ignore[attr-defined]  # as above
+    first = here._message_id(told[0].action.key)  # type: ignore[attr-defined]  # as above
     written = mail.as_bytes()
     assert f"\r\nIn-Reply-To: {first}\r\nReferences: {first}\r\n <".encode() in written
     assert max(len(line) for line in written.split(b"\r\n\r\n")[0].split(b"\r\n")) < 998

@@ -111,8 +111,8 @@ def test_a_baseline_on_a_busy_machine_names_the_machine(tmp_path: Path) -> None:
 
 def test_what_the_kernel_does_not_tell_is_told(tmp_path: Path) -> None:
     """Without `/proc/pressure` a processor that was never idle must do, and its absence stands in the verdict."""
-    assert run_on(tmp_path / "busy", BY_OTHERS, spell=ALWAYS, bad=LATE, tells_pressure=False).verdict.verdict == "inconclusive"
-    ran = run_on(tmp_path / "idle", IDLE, spell=ALWAYS, bad=LATE, tells_pressure=False)
+    assert run_on(tmp_path / "busy", BY_OTHERS, spell=ALWAYS, bad=LATE, has_pressure=False).verdict.verdict == "inconclusive"
+    ran = run_on(tmp_path / "idle", IDLE, spell=ALWAYS, bad=LATE, has_pressure=False)
     assert "it does not report pressure on processor" in ran.said(MACHINE_RESOURCES_ID)
 
 
