@@ -12,11 +12,13 @@ import subprocess
 import sys
 from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
+from functools import partial
+from importlib import import_module
+from operator import attrgetter
 from pathlib import Path
 
 from meshkit_chaos.campaign.results import read_results
 from meshkit_chaos.clock import SystemClock
-from meshkit_chaos.history.locations import open_history_at
 
 
 def prepare(folder: Path, count: int) -> list[Path]:
@@ -48,9 +50,15 @@ def kill(process: subprocess.Popen[bytes]) -> None:
 
 
 def main(location: str, artifacts: str, threads: str, *outs: str) -> None:
+    try:
+        open_history = partial(import_module("meshkit_chaos.history.locations").open_history_at, create=True)
+        status = attrgetter("status")
+    except ModuleNotFoundError:  # the first release has other internal names
+        open_history, status = partial(import_module("meshkit_chaos.history.places").open_place, make=True), attrgetter("how")
+
     def take_in(out: str) -> None:
-        with open_history_at(location, SystemClock(), artifacts=artifacts, create=True) as history:
-            sys.stdout.write(history.add(Path(out)).status + "\n")
+        with open_history(location, SystemClock(), artifacts=artifacts) as history:
+            sys.stdout.write(status(history.add(Path(out))) + "\n")
             sys.stdout.flush()
 
     read_results(Path(outs[0]))  # msgspec builds its types on first use, and crashes where two threads do that at once
