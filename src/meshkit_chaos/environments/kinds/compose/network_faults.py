@@ -55,7 +55,7 @@ class ContainerLinks:
         self._clock = SystemClock()
         self._keeps_helpers = False
         self.turn = asyncio.Lock()
-        """Held while rules and notes may disagree, so that nobody looks then."""
+        """Held while the rules and their undo records may disagree, so that they are not observed in that state."""
 
     async def prestart_helpers(self) -> None:
         """Start all helper containers and keep them running, so that faults start and end within milliseconds."""

@@ -248,6 +248,6 @@ def _apply_effect(mesh: Mesh, member: SimulatedMember, what: Effect, now: int) -
 
 
 def _shift_clock(member: SimulatedMember, call: Impose | Lift, now: int) -> None:
-    """Whoever believes that it leads does so until an instant of its own clock."""
+    """Apply a clock change. A leader's lease ends by its own clock, so the expiry moves with the change."""
     by = member.clock.change(call, now)
     member.believes_until -= by if member.believes_until > now else 0
