@@ -20,14 +20,14 @@ import httpx2
 
 from meshkit_chaos.environments.kinds.simulated.environment import SimulatedEnvironment
 from meshkit_chaos.environments.virtual_time import VirtualClock, VirtualTimeLoop, run_in_virtual_time
-from meshkit_chaos.execution.run_targets import build_sampler
+from meshkit_chaos.execution.environment_per_run import build_sampler
 from meshkit_chaos.journal import events as ev
 from meshkit_chaos.journal.machine_metrics import MACHINE
-from meshkit_chaos.journal.record import Record
 from meshkit_chaos.journal.record_reader import read_record
+from meshkit_chaos.journal.run_record import Record
 from meshkit_chaos.journal.samples import Samples
-from meshkit_chaos.judge.judge import judge
-from meshkit_chaos.judge.shortage_exemption import MACHINE_RESOURCES_ID
+from meshkit_chaos.judge.host_overload_exemption import MACHINE_RESOURCES_ID
+from meshkit_chaos.judge.run_evaluation import judge
 from meshkit_chaos.plan import Plan, capabilities_of, make_plan
 from meshkit_chaos.run.runner import RunRequest, run_once
 from meshkit_chaos.scenario.load import load_environment, load_scenarios

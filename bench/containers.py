@@ -16,13 +16,13 @@ from pathlib import Path
 
 from msgspec import structs
 
-from meshkit_chaos.campaign.results import read_results
+from meshkit_chaos.campaign.result_loader import read_results
 from meshkit_chaos.clock import SystemClock, ulid
 from meshkit_chaos.environments.command_allowlist import NO_COMMANDS
+from meshkit_chaos.environments.external_tools import capture_output
 from meshkit_chaos.environments.kinds.compose.docker_cli import find_compose
 from meshkit_chaos.environments.kinds.compose.driver import DRIVER
 from meshkit_chaos.environments.kinds.driver import EnvironmentRequest
-from meshkit_chaos.environments.tool_output import capture_output
 from meshkit_chaos.scenario.load import load_environment
 
 ROOT = Path(__file__).resolve().parents[1]

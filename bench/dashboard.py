@@ -38,16 +38,16 @@ from meshkit_chaos.dashboard.cache.background_gate import BackgroundGate  # noqa
 from meshkit_chaos.dashboard.cache.query_cache import CachedReader  # noqa: E402  # as above
 from meshkit_chaos.dashboard.data_sources import DashboardSettings, DataSources  # noqa: E402  # as above
 from meshkit_chaos.dashboard.monitoring.status_feeds import StatusFeeds  # noqa: E402  # as above
+from meshkit_chaos.dashboard.page_router import Site  # noqa: E402  # as above
 from meshkit_chaos.dashboard.server.api import ENDPOINTS, Api, call_endpoint  # noqa: E402  # as above
 from meshkit_chaos.dashboard.server.startup import GC_THRESHOLDS  # noqa: E402  # the tests' folders come first
 from meshkit_chaos.dashboard.server.thread_safety import preload_msgspec_types  # noqa: E402  # as above
 from meshkit_chaos.dashboard.shared import paths  # noqa: E402  # as above
-from meshkit_chaos.dashboard.site import Site  # noqa: E402  # as above
 from meshkit_chaos.dashboard.static_export import export_site  # noqa: E402  # as above
 from meshkit_chaos.gate.policy_loader import load_policy  # noqa: E402  # as above
 from meshkit_chaos.history.change_tracking import changed_since  # noqa: E402  # as above
 from meshkit_chaos.history.database import Database, open_postgres, open_sqlite  # noqa: E402  # as above
-from meshkit_chaos.history.overview_reader import DatabaseOverview  # noqa: E402  # as above
+from meshkit_chaos.history.summary_reader import DatabaseOverview  # noqa: E402  # as above
 from meshkit_chaos.json_codec import encode  # noqa: E402  # as above
 
 POLICY = b"""version: 1

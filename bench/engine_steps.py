@@ -12,10 +12,10 @@ import time
 from importlib.resources import files
 from pathlib import Path
 
-from meshkit_chaos.campaign.campaign import RunRequest
+from meshkit_chaos.campaign.scenario_loop import RunRequest
 from meshkit_chaos.cli.demo import as_simulated
 from meshkit_chaos.clock import SystemClock
-from meshkit_chaos.execution.run_targets import RunObservers, SimulatedRunTarget
+from meshkit_chaos.execution.environment_per_run import RunObservers, SimulatedRunTarget
 from meshkit_chaos.journal import events as ev
 from meshkit_chaos.journal.record_reader import read_record
 from meshkit_chaos.journal.store import Journal

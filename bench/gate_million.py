@@ -13,7 +13,7 @@ from pathlib import Path
 
 from history_million import SCENARIOS, START, fill
 
-from meshkit_chaos.gate.evidence import gather_evidence
+from meshkit_chaos.gate.evidence_collection import gather_evidence
 from meshkit_chaos.gate.policy_evaluation import decide
 from meshkit_chaos.gate.policy_loader import load_policy
 from meshkit_chaos.gate.release_candidate import Subject

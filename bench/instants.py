@@ -10,8 +10,8 @@ from pathlib import Path
 from statistics import median
 
 from meshkit_chaos.journal import events as ev
-from meshkit_chaos.journal.record import Record, fault_windows
 from meshkit_chaos.journal.record_reader import read_record
+from meshkit_chaos.journal.run_record import Record, fault_windows
 from meshkit_chaos.plan import HoldNode
 
 KEPT = Path(__file__).parent.parent / "tests" / "journals"

@@ -13,9 +13,9 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from meshkit_chaos.dashboard.changes.lasting_changes import find_lasting_changes, runs_oldest_first
-from meshkit_chaos.gate.decision_pipeline import evaluate_gate
-from meshkit_chaos.gate.fix_confirmation import REQUIRED_PASSES
+from meshkit_chaos.dashboard.change_detection.lasting_changes import find_lasting_changes, runs_oldest_first
+from meshkit_chaos.gate.decision_steps import evaluate_gate
+from meshkit_chaos.gate.intermittent_failure_fixes import REQUIRED_PASSES
 from meshkit_chaos.gate.overrides import Overrides
 from meshkit_chaos.gate.policy_loader import load_policy
 from meshkit_chaos.gate.release_candidate import Subject

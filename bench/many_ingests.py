@@ -10,7 +10,7 @@ from msgspec import structs
 from meshkit_chaos.history import index_writes
 from meshkit_chaos.history.data_model import PastInvocation, PastScenario
 from meshkit_chaos.history.database import Database
-from meshkit_chaos.history.overview_reader import DatabaseOverview
+from meshkit_chaos.history.summary_reader import DatabaseOverview
 
 _MINUTE = 60 * 10**9
 

@@ -26,7 +26,7 @@ from meshkit_chaos.cli.app import cli
 from meshkit_chaos.faults import CATALOGUE, Fault, LinkPolicy, PacketCounts, member_actions
 from meshkit_chaos.gate.schema import gate_reference
 from meshkit_chaos.journal import events as ev
-from meshkit_chaos.journal.binary_facts import BinaryFacts
+from meshkit_chaos.journal.executable_info import BinaryFacts
 from meshkit_chaos.notify.channels.webhook.sender import webhook_schema_json
 from meshkit_chaos.notify.routes_schema import notify_reference
 from meshkit_chaos.promql import supported_subset

@@ -15,7 +15,7 @@ from typing import Final
 
 from msgspec import structs
 
-from meshkit_chaos.gate.evidence import gather_evidence
+from meshkit_chaos.gate.evidence_collection import gather_evidence
 from meshkit_chaos.gate.file_grammar import parse_instant_ns
 from meshkit_chaos.gate.overrides import Overrides
 from meshkit_chaos.gate.policy import Policy

@@ -17,15 +17,15 @@ from typing import Final
 from markupsafe import Markup
 
 from meshkit_chaos.campaign.scenario_tests import simulate_scenario
-from meshkit_chaos.journal.record import Record, fault_windows
 from meshkit_chaos.journal.record_reader import read_record
+from meshkit_chaos.journal.run_record import Record, fault_windows
 from meshkit_chaos.judge.verdict import Verdict
 from meshkit_chaos.report import svg
 from meshkit_chaos.report.chart_axes import TimeAxis
 from meshkit_chaos.report.report_data import PointLike, build_run_report
 from meshkit_chaos.report.run_charts import draw_run_charts
 from meshkit_chaos.scenario.load import load_environment, load_scenarios
-from meshkit_chaos.scenario.load_tests import load_tests
+from meshkit_chaos.scenario.test_file_loader import load_tests
 
 S: Final = 10**9
 _WIDTH: Final = 900

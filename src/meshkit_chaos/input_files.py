@@ -9,7 +9,7 @@ from meshkit_chaos.errors import DocumentError, Problem, UsageError
 
 if TYPE_CHECKING:
     from meshkit_chaos.scenario.environment import EnvironmentDescription
-    from meshkit_chaos.scenario.lint.label_names import ScenarioLabels
+    from meshkit_chaos.scenario.lint.similar_names import ScenarioLabels
     from meshkit_chaos.scenario.model import ScenarioFile
 
 SCENARIOS: Final = "chaos-scenarios.yaml"
@@ -37,7 +37,7 @@ def read_document(path: Path) -> bytes:
 
 def load_sibling_labels(file: Path) -> ScenarioLabels | None:
     """Return the owners, modules and tags in the scenario file next to ``file``, or None if it is missing or invalid."""
-    from meshkit_chaos.scenario.lint.label_names import collect_scenario_labels  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.scenario.lint.similar_names import collect_scenario_labels  # noqa: PLC0415  # start-up time
     from meshkit_chaos.scenario.load import load_scenarios  # noqa: PLC0415  # start-up time
 
     scenario_file = file.parent / SCENARIOS

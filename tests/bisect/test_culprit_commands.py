@@ -15,12 +15,12 @@ from made_up_repository import MadeUpRepository, silence
 from msgspec import structs
 
 from meshkit_chaos.bisect.affected_scenarios import parse_module_table
+from meshkit_chaos.bisect.commit_run_store import TrialStore
 from meshkit_chaos.bisect.commit_runs import CommitOptions, open_commit_runner
 from meshkit_chaos.bisect.git_repository import SourceRepository
-from meshkit_chaos.bisect.trial_store import TrialStore
 from meshkit_chaos.bisect.worktrees import open_worktrees
 from meshkit_chaos.cli.app import cli, run
-from meshkit_chaos.history.locations import open_remote_store
+from meshkit_chaos.history.location_parser import open_remote_store
 
 Said = pytest.CaptureFixture[str]
 OPTIONS = CommitOptions(

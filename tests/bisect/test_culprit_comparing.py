@@ -8,8 +8,8 @@ import pytest
 from made_up_histories import SECOND, compared, measured, trial_of
 
 from meshkit_chaos.bisect.build_comparison import FALSE_POSITIVE_RATE, BuildDifference, find_differences
+from meshkit_chaos.bisect.commit_run_results import ObjectiveResult, extract_objective_results
 from meshkit_chaos.bisect.comparison_report import summarize_differences
-from meshkit_chaos.bisect.trials import ObjectiveResult, extract_objective_results
 from meshkit_chaos.judge.verdict import Finding, Measurement, Verdict
 from thoroughness import examples
 

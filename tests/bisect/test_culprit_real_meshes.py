@@ -17,7 +17,7 @@ import pytest
 from made_up_repository import MadeUpRepository, retries, silence
 
 import meshkit_chaos
-from meshkit_chaos.environments.processes import read_argv
+from meshkit_chaos.environments.marked_processes import read_argv
 from stopping import stop_command
 
 pytestmark = [pytest.mark.slow, pytest.mark.lab]

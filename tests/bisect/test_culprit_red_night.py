@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from meshkit_chaos.bisect.failure_history import RecordedFailure, find_recorded_failures
-from meshkit_chaos.bisect.trials import InjectionPoint
+from meshkit_chaos.bisect.commit_run_results import InjectionPoint
+from meshkit_chaos.bisect.inputs_from_history import RecordedFailure, find_recorded_failures
 from meshkit_chaos.history.data_model import PastObjective, PastRun, PastScenario
 from meshkit_chaos.history.in_memory import MemoryHistory
 

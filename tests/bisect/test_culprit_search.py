@@ -11,9 +11,9 @@ import pytest
 from made_up_histories import KINDS, SECOND, SETTINGS, Mesh, line_of, measured, planted, searched, trial_of
 
 from meshkit_chaos.bisect.commit_range import iter_positions
-from meshkit_chaos.bisect.culprit_search import MAX_REPRODUCE_RUNS, CulpritSearch, SearchState
+from meshkit_chaos.bisect.commit_run_results import InjectionPoint, with_limit
+from meshkit_chaos.bisect.search_algorithm import MAX_REPRODUCE_RUNS, CulpritSearch, SearchState
 from meshkit_chaos.bisect.search_report import collect_search_notes, describe_outcome
-from meshkit_chaos.bisect.trials import InjectionPoint, with_limit
 
 
 def taking(seconds: Callable[[int], float]) -> Mesh:

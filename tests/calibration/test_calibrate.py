@@ -15,8 +15,8 @@ from meshkit_chaos.calibration.outage_scenarios import default_hold
 from meshkit_chaos.calibration.results import CalibrationResult
 from meshkit_chaos.calibration.runner import Calibration, calibrate
 from meshkit_chaos.clock import SystemClock
-from meshkit_chaos.journal.record import fault_windows
 from meshkit_chaos.journal.record_reader import read_record
+from meshkit_chaos.journal.run_record import fault_windows
 from meshkit_chaos.plan import capabilities_of
 from meshkit_chaos.slo import Duration
 

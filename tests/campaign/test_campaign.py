@@ -12,9 +12,9 @@ from hypothesis import strategies as st
 from not_a_pass import check_not_a_pass
 from virtual_runs import Staged, concluded, document, invoke, read_file, scenario_text
 
-from meshkit_chaos.campaign.campaign import RunRequest
 from meshkit_chaos.campaign.invocation_log import LOG, InvocationEnded, InvocationStarted, RunAnnounced, read_invocation_log
-from meshkit_chaos.campaign.results import read_results
+from meshkit_chaos.campaign.result_loader import read_results
+from meshkit_chaos.campaign.scenario_loop import RunRequest
 from meshkit_chaos.campaign.scenario_selection import select_scenarios
 from meshkit_chaos.errors import CannotRun, EnvironmentDirty, JournalDamaged, JournalUnwritable, UsageError
 from meshkit_chaos.plan import Plan

@@ -17,9 +17,9 @@ from meshkit_chaos.campaign.scenario_tests import (
 from meshkit_chaos.judge.verdict import Verdict
 from meshkit_chaos.scenario.environment import EnvironmentDescription
 from meshkit_chaos.scenario.load import load_environment, load_scenarios
-from meshkit_chaos.scenario.load_tests import load_tests, scenarios_under_test
 from meshkit_chaos.scenario.model import ScenarioFile
-from meshkit_chaos.scenario.simulated_world import ExpectedResult
+from meshkit_chaos.scenario.scenario_test_model import ExpectedResult
+from meshkit_chaos.scenario.test_file_loader import load_tests, scenarios_under_test
 from thoroughness import examples, some
 
 DEMO = Path(__file__).parents[2] / "src" / "meshkit_chaos" / "demo"

@@ -11,11 +11,11 @@ from hypothesis import strategies as st
 from msgspec import structs
 from virtual_runs import ENVIRONMENT, SECOND, document, scenario_text
 
-from meshkit_chaos.campaign.results import read_results
+from meshkit_chaos.campaign.result_loader import read_results
 from meshkit_chaos.campaign.worst_offset_search import WorstOffsetSearch, find_worst_run
 from meshkit_chaos.history.injection_windows import filter_by_window
 from meshkit_chaos.history.result_conversion import to_history_values
-from meshkit_chaos.judge.repeat_decision import decide_offset_search
+from meshkit_chaos.judge.repeated_run_verdicts import decide_offset_search
 from meshkit_chaos.judge.verdict import Finding, Measurement, Verdict, VerdictName
 from meshkit_chaos.plan import seeded_injection_offset
 from meshkit_chaos.slo import Duration

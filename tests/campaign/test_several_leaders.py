@@ -8,7 +8,7 @@ import pytest
 
 from meshkit_chaos.campaign.scenario_tests import run_scenario_test
 from meshkit_chaos.scenario.load import load_environment, load_scenarios
-from meshkit_chaos.scenario.load_tests import load_tests
+from meshkit_chaos.scenario.test_file_loader import load_tests
 
 MESH = """version: 1
 name: shards

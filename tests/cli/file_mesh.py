@@ -8,9 +8,9 @@ from __future__ import annotations
 from pathlib import Path
 
 from meshkit_chaos.clock import SystemClock, boot_id, ulid
-from meshkit_chaos.environments.registry import environment_folder
-from meshkit_chaos.environments.state import OpenRun, save_open_run
-from meshkit_chaos.execution.persistent_run_target import attach_environment
+from meshkit_chaos.environments.persistent_registry import environment_folder
+from meshkit_chaos.environments.state_directory import OpenRun, save_open_run
+from meshkit_chaos.execution.persistent_environment_runs import attach_environment
 from meshkit_chaos.faults import CATALOGUE, Aim, Kill, LeverCall, MemberState, Start
 from meshkit_chaos.input_files import load_scenarios_and_environment
 from meshkit_chaos.journal import events as ev

@@ -12,8 +12,8 @@ from command_lines import command, write_documents
 from virtual_runs import ENVIRONMENT, INDICATORS, document
 
 from meshkit_chaos.authoring import exported_metrics
-from meshkit_chaos.execution.persistent_run_target import attach_environment
-from meshkit_chaos.measure.page_fetcher import ScrapeFailure
+from meshkit_chaos.execution.persistent_environment_runs import attach_environment
+from meshkit_chaos.measure.metrics_page_fetcher import ScrapeFailure
 from meshkit_chaos.scenario.load import load_environment
 from meshkit_chaos.slo import Duration
 

@@ -12,8 +12,8 @@ from listening_lab import LISTENERS, one_killed
 
 from meshkit_chaos.clock import boot_id
 from meshkit_chaos.environments.kinds.process.conditions import condition_unavailable_reason
-from meshkit_chaos.environments.registry import environment_folder
-from meshkit_chaos.environments.state import OPEN_RUN, EnvironmentState, save_state, take_lease
+from meshkit_chaos.environments.persistent_registry import environment_folder
+from meshkit_chaos.environments.state_directory import OPEN_RUN, EnvironmentState, save_state, take_lease
 from meshkit_chaos.errors import CannotRun
 from meshkit_chaos.execution.invocation import choose_results_directory
 from meshkit_chaos.network.host_support import require_network_support

@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 
-from meshkit_chaos.campaign.results import read_results
+from meshkit_chaos.campaign.result_loader import read_results
 from meshkit_chaos.campaign.shrink_attempts import TRIES, read_shrink_log
 from meshkit_chaos.cli.app import run
 from meshkit_chaos.execution.scenario_tests import find_ram_disk

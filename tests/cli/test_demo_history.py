@@ -82,6 +82,6 @@ def test_a_machine_on_which_nobody_may_listen_is_told(monkeypatch: pytest.Monkey
     def refused(*_: object, **__: object) -> None:
         raise PermissionError(1, "not permitted")
 
-    monkeypatch.setattr("meshkit_chaos.measure.loopback_server.serve_on_loopback", refused)
+    monkeypatch.setattr("meshkit_chaos.measure.loopback_http_server.serve_on_loopback", refused)
     with pytest.raises(CannotRun, match="cannot listen on loopback"), WebhookReceivers(ManualClock()).run_in_background():
         raise AssertionError

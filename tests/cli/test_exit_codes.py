@@ -16,8 +16,8 @@ from virtual_runs import ENVIRONMENT, INDICATORS, Staged, document, invoke, scen
 
 from meshkit_chaos.cli import app
 from meshkit_chaos.environments.kinds.simulated.environment import SimulatedEnvironment
-from meshkit_chaos.environments.registry import environment_folder
-from meshkit_chaos.environments.state import Quarantine, save_quarantine, take_lease
+from meshkit_chaos.environments.persistent_registry import environment_folder
+from meshkit_chaos.environments.state_directory import Quarantine, save_quarantine, take_lease
 from meshkit_chaos.logs import add_redactor
 
 FAST = "[{converge: one-leader, within: 500ms}]"

@@ -9,7 +9,7 @@ import pytest
 from command_lines import command
 
 from meshkit_chaos.environments.output_tail import output_tail
-from meshkit_chaos.environments.templates import render
+from meshkit_chaos.environments.template_substitution import render
 from meshkit_chaos.text_files import single_value
 
 SCENARIOS = Path("chaos-scenarios.yaml")

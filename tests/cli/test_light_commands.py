@@ -10,7 +10,7 @@ import pytest
 from command_lines import command
 
 _LISTING = "import sys; from meshkit_chaos.cli.app import run; assert run(sys.argv[1:]) == 0; print(*sys.modules)"
-_FOR_RUNS = {"httpx2", "jinja2", "meshkit_chaos.judge.judge"}
+_FOR_RUNS = {"httpx2", "jinja2", "meshkit_chaos.judge.run_evaluation"}
 
 
 @pytest.fixture(autouse=True)

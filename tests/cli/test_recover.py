@@ -11,8 +11,8 @@ from command_lines import command
 from file_mesh import FileMesh
 
 from meshkit_chaos.clock import SystemClock
-from meshkit_chaos.environments.registry import environment_folder
-from meshkit_chaos.environments.state import load_open_run, load_quarantine
+from meshkit_chaos.environments.persistent_registry import environment_folder
+from meshkit_chaos.environments.state_directory import load_open_run, load_quarantine
 from meshkit_chaos.journal.store import Journal
 
 ALL = ["a", "b", "c"]

@@ -15,7 +15,7 @@ from small_project import MESH, SCENARIOS, SERVER, deployed, write_project
 from test_compose_crashes import reach
 
 from meshkit_chaos.journal.events import FaultInjected
-from meshkit_chaos.network.request_stopwatch import MemberTimeout
+from meshkit_chaos.network.request_timeout import MemberTimeout
 from meshkit_chaos.slo import Duration, TcpCheck
 
 pytestmark = [pytest.mark.slow, pytest.mark.lab]

@@ -12,7 +12,7 @@ from act_runner import Forge
 from own_engine import OwnEngine
 from small_project import SCENARIOS, TWO, write_project
 
-from meshkit_chaos.campaign.results import read_results
+from meshkit_chaos.campaign.result_loader import read_results
 from meshkit_chaos.cli.app import run
 
 pytestmark = [pytest.mark.slow, pytest.mark.lab]

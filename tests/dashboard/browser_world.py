@@ -21,20 +21,20 @@ from log_builder import logged
 
 from meshkit_chaos.clock import ManualClock, SystemClock
 from meshkit_chaos.dashboard.data_sources import DashboardSettings, DataSources, GateFiles
+from meshkit_chaos.dashboard.page_router import Site
 from meshkit_chaos.dashboard.shared.runs_in_progress import RunInProgress, RunWatcher
-from meshkit_chaos.dashboard.site import Site
 from meshkit_chaos.gate.audit_log import GENESIS_HASH, LogEntry, seal_entry
 from meshkit_chaos.gate.overrides import Accepted, Override, Overrides
-from meshkit_chaos.history.bundle_extraction import open_stored_results
+from meshkit_chaos.history.archive_extraction import open_stored_results
 from meshkit_chaos.history.data_model import PastInvocation, PastScenario
+from meshkit_chaos.history.history_store import History
 from meshkit_chaos.history.in_memory import MemoryHistory
 from meshkit_chaos.history.member_logs import read_logs
-from meshkit_chaos.history.repository import History
-from meshkit_chaos.journal.binary_facts import BinaryFacts
+from meshkit_chaos.journal.executable_info import BinaryFacts
 from meshkit_chaos.json_codec import encode
 from meshkit_chaos.judge.verdict import VerdictName
 from meshkit_chaos.notify.delivery_types import Delivery, DeliveryState, NotifyAction, Receipt
-from meshkit_chaos.notify.failure_cause import Cause
+from meshkit_chaos.notify.failure_signature import Cause
 from meshkit_chaos.notify.message_content import Message
 from meshkit_chaos.report.wording import URGENCY
 from meshkit_chaos.slo import Duration

@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING, Any
 import pytest
 from browser import LAPTOP, PHONE, SMALL, WALL, watched
 
+from meshkit_chaos.dashboard.page_router import PAGES
 from meshkit_chaos.dashboard.shared import paths
-from meshkit_chaos.dashboard.site import PAGES
 
 if TYPE_CHECKING:
     from browser_world import BrowserWorld

@@ -14,8 +14,8 @@ from gate_worlds import NOW, history, invocation, one_run, result
 
 from meshkit_chaos.clock import ManualClock
 from meshkit_chaos.dashboard.data_sources import DashboardSettings, DataSources
+from meshkit_chaos.dashboard.page_router import Site
 from meshkit_chaos.dashboard.shared import paths
-from meshkit_chaos.dashboard.site import Site
 from meshkit_chaos.dashboard.static_export import export_site
 from meshkit_chaos.errors import UsageError
 

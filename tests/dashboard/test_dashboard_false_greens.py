@@ -14,8 +14,8 @@ from meshkit_chaos.clock import ManualClock
 from meshkit_chaos.dashboard.cache.background_gate import DecisionSnapshot, GateDecider
 from meshkit_chaos.dashboard.data_sources import DashboardSettings, DataSources
 from meshkit_chaos.dashboard.monitoring.status_feeds import StatusFeeds
+from meshkit_chaos.dashboard.page_router import Site
 from meshkit_chaos.dashboard.shared import paths
-from meshkit_chaos.dashboard.site import Site
 from meshkit_chaos.faults import CATALOGUE
 from meshkit_chaos.gate.decision import Decision
 from meshkit_chaos.gate.policy import Policy

@@ -13,18 +13,18 @@ from history_builder import TWO, evidence_of, opened, variant, written
 from meshkit_chaos.campaign.failure_statistics import confidence_interval
 from meshkit_chaos.clock import ManualClock
 from meshkit_chaos.dashboard.data_sources import DashboardSettings, DataSources, GateFiles
+from meshkit_chaos.dashboard.page_router import Site
 from meshkit_chaos.dashboard.shared import paths
 from meshkit_chaos.dashboard.shared.paths import decode_name, encode_name
-from meshkit_chaos.dashboard.site import Site
 from meshkit_chaos.dashboard.static_export import MARKER_FILE, export_site
 from meshkit_chaos.errors import UsageError
-from meshkit_chaos.history.bundle_extraction import open_stored_results
+from meshkit_chaos.history.archive_extraction import open_stored_results
 from meshkit_chaos.history.data_model import ResultQuery
 from meshkit_chaos.history.in_memory import MemoryHistory
-from meshkit_chaos.history.overview_reader import DatabaseOverview
-from meshkit_chaos.history.result_cells import summarise_as_cell
+from meshkit_chaos.history.result_summaries import summarise_as_cell
+from meshkit_chaos.history.summary_reader import DatabaseOverview
 from meshkit_chaos.notify.delivery_types import Delivery, DeliveryState, NotifyAction, Receipt
-from meshkit_chaos.notify.failure_cause import Cause
+from meshkit_chaos.notify.failure_signature import Cause
 from meshkit_chaos.notify.message_content import Message
 
 NIGHTLY = b"""version: 1

@@ -11,10 +11,10 @@ from history_builder import TWO, evidence_of, opened, written
 
 from meshkit_chaos.clock import ManualClock
 from meshkit_chaos.dashboard.data_sources import DashboardSettings, DataSources
+from meshkit_chaos.dashboard.page_router import Site
 from meshkit_chaos.dashboard.shared import paths
-from meshkit_chaos.dashboard.site import Site
-from meshkit_chaos.history.bundle_extraction import open_stored_results
-from meshkit_chaos.history.overview_reader import DatabaseOverview
+from meshkit_chaos.history.archive_extraction import open_stored_results
+from meshkit_chaos.history.summary_reader import DatabaseOverview
 
 
 def test_each_page_allows_its_own_script_by_its_digest(tmp_path: Path) -> None:

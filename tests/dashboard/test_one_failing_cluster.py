@@ -7,13 +7,13 @@ import re
 import pytest
 from gate_worlds import NOW, SECOND, decided, history, one_run, policy, result
 
-from meshkit_chaos.bisect.failure_history import find_recorded_failures
+from meshkit_chaos.bisect.inputs_from_history import find_recorded_failures
 from meshkit_chaos.clock import ManualClock
 from meshkit_chaos.dashboard.data_sources import DashboardSettings, DataSources
 from meshkit_chaos.dashboard.monitoring.latest_results import load_latest_results
+from meshkit_chaos.dashboard.page_router import Site
 from meshkit_chaos.dashboard.shared import paths
-from meshkit_chaos.dashboard.site import Site
-from meshkit_chaos.gate.fix_confirmation import REQUIRED_PASSES
+from meshkit_chaos.gate.intermittent_failure_fixes import REQUIRED_PASSES
 from meshkit_chaos.history.data_model import PastScenario
 from meshkit_chaos.history.in_memory import MemoryHistory
 from meshkit_chaos.judge.verdict import VerdictName

@@ -27,7 +27,7 @@ from meshkit_chaos.pipelines.parser import read_definition
 from meshkit_chaos.promql.supported_subset import AGGREGATIONS, FUNCTIONS
 from meshkit_chaos.scenario.environment import EnvironmentDescription
 from meshkit_chaos.scenario.load import LoadResult, load_environment, load_scenarios
-from meshkit_chaos.scenario.load_tests import load_tests
+from meshkit_chaos.scenario.test_file_loader import load_tests
 
 PAGES = {page.name: page for page in pages()}
 REGISTRY_OR_MACHINE = re.compile(r"localhost|files\.pythonhosted|pypi\.org|simple/|index-url|artifactory", re.IGNORECASE)

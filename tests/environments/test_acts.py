@@ -14,7 +14,7 @@ from meshkit_chaos import conformance as kit
 from meshkit_chaos.clock import SystemClock, ulid
 from meshkit_chaos.environments.command_allowlist import build_allowlist, environment_commands
 from meshkit_chaos.environments.kinds.process.environment import ProcessEnvironment
-from meshkit_chaos.environments.processes import MarkedProcess, read_argv
+from meshkit_chaos.environments.marked_processes import MarkedProcess, read_argv
 from meshkit_chaos.environments.protocol import Environment
 from meshkit_chaos.errors import ChaosError
 from meshkit_chaos.faults import CATALOGUE, Aim, LeverCall, ParameterValue
@@ -174,7 +174,7 @@ def test_what_no_keeper_starts_again_is_started_with_its_member(
     deployed: Callable[[str, Work], None], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """A revert leaves no half of a member behind."""
-    monkeypatch.setattr("meshkit_chaos.environments.acts.child_process_signals._RESTART_TIMEOUT", Duration.parse("100ms"))
+    monkeypatch.setattr("meshkit_chaos.environments.actions.child_process_signals._RESTART_TIMEOUT", Duration.parse("100ms"))
     aim = aimed(arguments="sleep 300")
     fault = CATALOGUE["kill"].given(aim.parameters)
 

@@ -20,16 +20,16 @@ from meshkit_chaos.cli import app
 from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.environments.kinds.attached.environment import AttachedEnvironment
 from meshkit_chaos.environments.loader import open_environment
-from meshkit_chaos.environments.registry import environment_folder
+from meshkit_chaos.environments.persistent_registry import environment_folder
 from meshkit_chaos.errors import CannotRun, EnvironmentProblem
-from meshkit_chaos.execution.persistent_run_target import attach_environment
+from meshkit_chaos.execution.persistent_environment_runs import attach_environment
 from meshkit_chaos.faults import Kill, MemberState, Pause, Resume, Start
 from meshkit_chaos.input_files import load_environment_file
 from meshkit_chaos.journal import events as ev
-from meshkit_chaos.journal.record import Record
 from meshkit_chaos.journal.record_reader import read_record
-from meshkit_chaos.judge.judge import judge
-from meshkit_chaos.run.start_detection import detect_start
+from meshkit_chaos.journal.run_record import Record
+from meshkit_chaos.judge.run_evaluation import judge
+from meshkit_chaos.run.member_start_detection import detect_start
 from meshkit_chaos.slo import Duration
 from stopping import stop_command
 

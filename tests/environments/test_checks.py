@@ -12,7 +12,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from meshkit_chaos.environments.checks import run_check
+from meshkit_chaos.environments.member_checks import run_check
 from meshkit_chaos.network.http_clients import member_client
 from meshkit_chaos.slo import Check, CheckResult, CommandCheck, Duration, HttpCheck, TcpCheck
 from meshkit_chaos.slo.json_path import value_at

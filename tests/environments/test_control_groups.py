@@ -13,8 +13,8 @@ from meshkit_chaos.environments.kinds.process.conditions import MemberContext
 from meshkit_chaos.environments.kinds.process.conditions.cgroups import CgroupTree
 from meshkit_chaos.environments.kinds.process.conditions.cpu_limit import CpuLimitHandler
 from meshkit_chaos.environments.kinds.process.conditions.memory_limit import MemoryLimitHandler
-from meshkit_chaos.environments.processes import MarkedProcess
-from meshkit_chaos.environments.state import MemberSpec
+from meshkit_chaos.environments.marked_processes import MarkedProcess
+from meshkit_chaos.environments.state_directory import MemberSpec
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.faults import CpuLimit, MemoryLimit
 

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from meshkit_chaos.environments.kinds.process.data_folder import create_data_folder, remove_data_folder
+from meshkit_chaos.environments.kinds.process.data_directory import create_data_folder, remove_data_folder
 from meshkit_chaos.errors import CannotRun
 
 KILLED_WHILE_REMOVING = """

@@ -12,7 +12,7 @@ import pytest
 from virtual_runs import described
 
 from meshkit_chaos.clock import SystemClock, ulid
-from meshkit_chaos.environments import processes
+from meshkit_chaos.environments import marked_processes
 from meshkit_chaos.environments.kinds.process.environment import ProcessEnvironment
 from meshkit_chaos.environments.member_logs import collect_logs
 from meshkit_chaos.faults import Kill, Pause, Resume, Start, Stop
@@ -89,6 +89,6 @@ def test_members_find_what_they_need(
             left = await environment.teardown()
             await environment.close()
             assert left == ()
-            assert processes.find_marked(environment.marker) == ()
+            assert marked_processes.find_marked(environment.marker) == ()
 
     asyncio.run(whole())

@@ -13,11 +13,11 @@ from hypothesis import given
 from hypothesis import strategies as st
 from virtual_runs import described
 
-from meshkit_chaos.environments import state as env_state
+from meshkit_chaos.environments import state_directory as env_state
 from meshkit_chaos.environments.kinds.process.member_specs import free_ports, resolve_members
 from meshkit_chaos.environments.member_logs import collect_logs
-from meshkit_chaos.environments.registry import environment_folder, list_environment_ids
-from meshkit_chaos.environments.state import (
+from meshkit_chaos.environments.persistent_registry import environment_folder, list_environment_ids
+from meshkit_chaos.environments.state_directory import (
     EnvironmentState,
     MemberSpec,
     Quarantine,
@@ -28,8 +28,8 @@ from meshkit_chaos.environments.state import (
     save_state,
     take_lease,
 )
+from meshkit_chaos.environments.template_substitution import render, render_check
 from meshkit_chaos.environments.template_values import merged_vars
-from meshkit_chaos.environments.templates import render, render_check
 from meshkit_chaos.errors import EnvironmentBusy, EnvironmentProblem, UsageError
 from meshkit_chaos.journal.events import LogCollected, ProblemNoted
 from meshkit_chaos.slo import CommandCheck, HttpCheck, TcpCheck

@@ -13,7 +13,7 @@ import pytest
 from virtual_runs import described
 
 from meshkit_chaos.clock import SystemClock, ulid
-from meshkit_chaos.environments import processes
+from meshkit_chaos.environments import marked_processes
 from meshkit_chaos.environments.kinds.process.environment import ProcessEnvironment
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.faults import Kill, LeverCall, Pause, Start
@@ -112,7 +112,7 @@ def test_a_member_that_may_not_be_looked_into_is_not_down(hidden: Callable[[Work
     """Its marker cannot be read, and yet it runs: that is a problem which names it, and no state."""
 
     async def work(environment: ProcessEnvironment) -> None:
-        assert {one.member for one in processes.find_marked(environment.marker)} == {"node-1"}
+        assert {one.member for one in marked_processes.find_marked(environment.marker)} == {"node-1"}
         with pytest.raises(
             EnvironmentProblem, match=rf"node-2 is running \(pid {pid_of(environment, 'node-2')}\).*cannot inspect its process"
         ):
@@ -130,7 +130,7 @@ def test_no_lever_succeeds_on_what_may_not_be_looked_into(hidden: Callable[[Work
         with pytest.raises(EnvironmentProblem, match="node-2 is running"):
             await environment.pull(call)
         assert pid_of(environment, "node-2") == before
-        assert processes.read_process_stat(before) is not None
+        assert marked_processes.read_process_stat(before) is not None
 
     hidden(work)
 
@@ -145,7 +145,7 @@ def test_another_process_finds_it_too(hidden: Callable[[Work], None]) -> None:
         pid = pid_of(environment, "node-2")
         assert await other.teardown() == ()
         await other.close()
-        stat = processes.read_process_stat(pid)
+        stat = marked_processes.read_process_stat(pid)
         assert stat is None or stat[0] == "Z"
 
     hidden(work)

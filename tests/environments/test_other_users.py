@@ -16,7 +16,7 @@ import pytest
 from virtual_runs import described
 
 from meshkit_chaos.clock import SystemClock, ulid
-from meshkit_chaos.environments import processes
+from meshkit_chaos.environments import marked_processes
 from meshkit_chaos.environments.kinds.process.conditions import condition_unavailable_reason
 from meshkit_chaos.environments.kinds.process.environment import ProcessEnvironment
 from meshkit_chaos.environments.kinds.process.member_disk import disks_unavailable_reason
@@ -59,7 +59,7 @@ def deployed(tmp_path: Path, work: Callable[[ProcessEnvironment], Awaitable[T]],
             left = await environment.teardown()
             await environment.close()
             assert left == ()
-            assert processes.find_marked(environment.marker) == ()
+            assert marked_processes.find_marked(environment.marker) == ()
 
     result = asyncio.run(whole())
     assert not Path(environment.data_folder).exists()
@@ -81,7 +81,7 @@ def test_a_disk_of_its_own_is_the_users(tmp_path: Path) -> None:
 
 def owner_of(environment: ProcessEnvironment, member: str) -> str:
     """The user as whom its main process runs."""
-    (pid,) = {process.pid for process in processes.find_marked(environment.marker) if process.member == member}
+    (pid,) = {process.pid for process in marked_processes.find_marked(environment.marker) if process.member == member}
     return pwd.getpwuid(Path(f"/proc/{pid}").stat().st_uid).pw_name
 
 
@@ -218,7 +218,7 @@ def test_who_runs_as_another_user_has_a_clock_of_its_own_too(tmp_path: Path) -> 
     async def work(environment: ProcessEnvironment) -> None:
         await environment.pull(Impose(member="node-1", condition=condition, layer="it", lasting=Duration(10**9)))
         assert behind(Path(environment.data_folder) / "node-1" / "told") == pytest.approx(86400, abs=5)
-        (main, *_) = processes.find_marked(environment.marker)
+        (main, *_) = marked_processes.find_marked(environment.marker)
         assert "/dev/shm/meshkit-chaos-" in (maps := mapped(main.pid))
         assert "/dev/shm/faketime" not in maps, "it could not open what is removed afterwards, and made its own"
 

@@ -21,7 +21,7 @@ from meshkit_chaos.environments.kinds.process.conditions import condition_unavai
 from meshkit_chaos.environments.kinds.process.conditions.descriptor_limit import count_free_descriptors, limit_with_headroom
 from meshkit_chaos.environments.kinds.process.conditions.full_disk import allocate_all_but
 from meshkit_chaos.environments.kinds.process.environment import ProcessEnvironment
-from meshkit_chaos.environments.processes import find_marked
+from meshkit_chaos.environments.marked_processes import find_marked
 from meshkit_chaos.faults import CATALOGUE, Aim, ConditionName, Kill, ParameterValue, Start
 from meshkit_chaos.slo import Duration
 

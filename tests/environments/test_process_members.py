@@ -17,7 +17,7 @@ import pytest
 from virtual_runs import described
 
 from meshkit_chaos.clock import SystemClock, ulid
-from meshkit_chaos.environments import processes
+from meshkit_chaos.environments import marked_processes
 from meshkit_chaos.environments.kinds.process.environment import ProcessEnvironment
 from meshkit_chaos.environments.kinds.process.member_specs import find_binary
 from meshkit_chaos.errors import CannotRun, EnvironmentProblem
@@ -55,7 +55,7 @@ def run(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Callable[..., object
                 left = await environment.teardown()
                 await environment.close()
                 assert left == ()
-                assert processes.find_marked(environment.marker) == ()
+                assert marked_processes.find_marked(environment.marker) == ()
 
         return asyncio.run(whole())
 
@@ -109,7 +109,7 @@ def test_starting_twice_at_once_gives_one_process(run: Run) -> None:
 
     async def work(environment: ProcessEnvironment) -> None:
         await environment.pull(Start("node-1"))
-        members = [one.member for one in processes.find_marked(environment.marker)]
+        members = [one.member for one in marked_processes.find_marked(environment.marker)]
         assert sorted(members) == ["node-1", "node-2"]
 
     run(work)
@@ -121,13 +121,13 @@ def test_children_of_a_member_are_found_and_ended(run: Run) -> None:
 
     async def work(environment: ProcessEnvironment) -> None:
         async with asyncio.timeout(5):
-            while len([one for one in processes.find_marked(environment.marker) if one.member == "node-1"]) < 3:  # noqa: ASYNC110  # no event
+            while len([one for one in marked_processes.find_marked(environment.marker) if one.member == "node-1"]) < 3:  # noqa: ASYNC110  # no event
                 await asyncio.sleep(0.005)
         await environment.pull(Pause("node-1"))
-        assert all(one.stopped for one in processes.find_marked(environment.marker) if one.member == "node-1")
+        assert all(one.stopped for one in marked_processes.find_marked(environment.marker) if one.member == "node-1")
         await environment.pull(Kill("node-1"))
-        assert not [one for one in processes.find_marked(environment.marker) if one.member == "node-1"]
-        assert [one for one in processes.find_marked(environment.marker) if one.member == "node-2"]
+        assert not [one for one in marked_processes.find_marked(environment.marker) if one.member == "node-1"]
+        assert [one for one in marked_processes.find_marked(environment.marker) if one.member == "node-2"]
 
     run(work, text)
 
@@ -150,10 +150,10 @@ def test_another_process_finds_the_members(run: Run, tmp_path: Path) -> None:
 def test_a_reused_pid_is_never_hit() -> None:
     """A process that has the pid of one that was meant, but another start time, gets no signal."""
     with subprocess.Popen(["sleep", "60"]) as bystander:
-        stat = processes.read_process_stat(bystander.pid)
+        stat = marked_processes.read_process_stat(bystander.pid)
         assert stat is not None
-        meant = processes.MarkedProcess(pid=bystander.pid, started=stat[1] - 1, state="S", member="node-1")
-        assert processes.signal_process(meant, signal.SIGKILL) is False
+        meant = marked_processes.MarkedProcess(pid=bystander.pid, started=stat[1] - 1, state="S", member="node-1")
+        assert marked_processes.signal_process(meant, signal.SIGKILL) is False
         assert bystander.poll() is None
         bystander.kill()
 
@@ -162,23 +162,23 @@ def test_a_pid_that_is_gone_is_no_error() -> None:
     """Signalling what has ended does nothing."""
     with subprocess.Popen(["true"]) as ended:
         ended.wait()
-    gone = processes.MarkedProcess(pid=ended.pid, started=1, state="S", member="node-1")
-    assert processes.signal_process(gone, signal.SIGKILL) is False
+    gone = marked_processes.MarkedProcess(pid=ended.pid, started=1, state="S", member="node-1")
+    assert marked_processes.signal_process(gone, signal.SIGKILL) is False
 
 
 def test_another_marker_is_another_environment() -> None:
     """A process whose marker only begins or ends like ours is not ours, nor is one that merely mentions it."""
     marker = ulid(SystemClock())
     environments = (
-        {processes.MARKER_VARIABLE: marker + "0"},
-        {processes.MARKER_VARIABLE: marker[:-1]},
-        {"NOTE": f"{processes.MARKER_VARIABLE}={marker}"},
-        {f"X{processes.MARKER_VARIABLE}": marker},
+        {marked_processes.MARKER_VARIABLE: marker + "0"},
+        {marked_processes.MARKER_VARIABLE: marker[:-1]},
+        {"NOTE": f"{marked_processes.MARKER_VARIABLE}={marker}"},
+        {f"X{marked_processes.MARKER_VARIABLE}": marker},
     )
     others = [subprocess.Popen(["/bin/sleep", "60"], env=variables) for variables in environments]
     try:
-        assert processes.find_marked(marker) == ()
-        assert processes.kill_all(marker, within_s=0.2) == ()
+        assert marked_processes.find_marked(marker) == ()
+        assert marked_processes.kill_all(marker, within_s=0.2) == ()
         assert all(other.poll() is None for other in others)
     finally:
         for other in others:
@@ -188,11 +188,11 @@ def test_another_marker_is_another_environment() -> None:
 
 def test_strange_command_names_are_read() -> None:
     """A process whose name holds brackets and blanks has its own state and start time."""
-    stat = processes.read_process_stat(os.getpid())
+    stat = marked_processes.read_process_stat(os.getpid())
     assert stat is not None
     assert stat[0] in "RS"
     assert stat[1] > 0
-    assert processes.read_process_stat(2**22 + 1) is None
+    assert marked_processes.read_process_stat(2**22 + 1) is None
 
 
 def test_a_server_is_found_by_who_has_no_folder_of_servers_on_the_path(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -270,7 +270,7 @@ def test_members_see_only_what_they_need(run: Run, monkeypatch: pytest.MonkeyPat
     monkeypatch.setenv("SOMEBODYS_TOKEN", "s3cret")
 
     async def work(environment: ProcessEnvironment) -> None:
-        member = processes.find_marked(environment.marker)[0]
+        member = marked_processes.find_marked(environment.marker)[0]
         variables = variables_of(member.pid)
         assert b"SOMEBODYS_TOKEN" not in variables
         assert b"PATH=" in variables
@@ -284,11 +284,11 @@ def test_one_binary_of_many_processes_is_read_once(tmp_path: Path) -> None:
     shutil.copy2("/bin/sleep", copied)
     running = [subprocess.Popen([copied, "30"]) for _ in range(2)]
     try:
-        first = processes.binary_digest(running[0].pid)
-        known = dict(processes._DIGESTS)
+        first = marked_processes.binary_digest(running[0].pid)
+        known = dict(marked_processes._DIGESTS)
         assert first == hashlib.sha256(copied.read_bytes()).hexdigest()
-        assert processes.binary_digest(running[1].pid) == first
-        assert known == processes._DIGESTS
+        assert marked_processes.binary_digest(running[1].pid) == first
+        assert known == marked_processes._DIGESTS
     finally:
         for process in running:
             process.kill()
@@ -319,7 +319,7 @@ def until_erased(environment: ProcessEnvironment) -> int:
     for _ in range(400):
         if log.exists() and "erased" in log.read_text(encoding="utf-8"):
             (child,) = environment._processes.spawned.values()
-            assert processes.MARKER_VARIABLE.encode() not in Path(f"/proc/{child.pid}/environ").read_bytes()
+            assert marked_processes.MARKER_VARIABLE.encode() not in Path(f"/proc/{child.pid}/environ").read_bytes()
             return child.pid
         time.sleep(0.01)
     raise AssertionError(log.read_text(encoding="utf-8"))
@@ -344,11 +344,11 @@ def test_whoever_comes_later_finds_it_too(run: Callable[..., object]) -> None:
 
     async def work(environment: ProcessEnvironment) -> None:
         pid = until_erased(environment)
-        (found,) = processes.find_marked(environment.marker)
+        (found,) = marked_processes.find_marked(environment.marker)
         assert (found.pid, found.member) == (pid, "node-1")
-        assert processes.find_marked(ulid(SystemClock())) == ()
-        assert processes.kill_all(environment.marker, within_s=2) == ()
-        assert processes.read_process_stat(pid) is None or processes.read_process_stat(pid)[0] == "Z"  # type: ignore[index]  # narrowed beside
+        assert marked_processes.find_marked(ulid(SystemClock())) == ()
+        assert marked_processes.kill_all(environment.marker, within_s=2) == ()
+        assert marked_processes.read_process_stat(pid) is None or marked_processes.read_process_stat(pid)[0] == "Z"  # type: ignore[index]  # narrowed beside
 
     run(work, titled())
 
@@ -452,7 +452,7 @@ def test_the_main_process_alone_is_asked_to_end(run: Run, how: str) -> None:
         kept.hardlink_to(log)
         await (environment.pull(Stop("node-1")) if how == "stop" else environment.teardown())
         assert kept.read_text().splitlines() == ["main: ready", "main: asked to end"]
-        assert processes.find_marked(environment.marker) == ()
+        assert marked_processes.find_marked(environment.marker) == ()
 
     run(work, MAIN_AND_WORKER)
 

@@ -16,13 +16,13 @@ import pytest
 from virtual_runs import described
 
 from meshkit_chaos.clock import SystemClock, ulid
-from meshkit_chaos.environments.checks import run_check
 from meshkit_chaos.environments.command_allowlist import build_allowlist, environment_commands
 from meshkit_chaos.environments.kinds.process.conditions import condition_unavailable_reason
 from meshkit_chaos.environments.kinds.process.driver import ProcessDriver
 from meshkit_chaos.environments.kinds.process.environment import ProcessEnvironment
 from meshkit_chaos.environments.kinds.process.member_launcher import marker_variables
-from meshkit_chaos.environments.processes import kill_all
+from meshkit_chaos.environments.marked_processes import kill_all
+from meshkit_chaos.environments.member_checks import run_check
 from meshkit_chaos.faults import CATALOGUE, CONDITION_NAMES, Aim, Kill, ParameterValue, Pause, Start
 from meshkit_chaos.faults.effect_evidence import InjectionProof
 from meshkit_chaos.network.http_clients import member_client

@@ -6,7 +6,7 @@ import pytest
 
 from meshkit_chaos.faults import CATALOGUE, Aim, MemberState, PacketCounts, ParameterValue, Reading
 from meshkit_chaos.faults.effect_evidence import InjectionProof
-from meshkit_chaos.faults.figures import Figure
+from meshkit_chaos.faults.measurement_names import Figure
 
 SECOND = 10**9
 UP = MemberState(up=True, paused=False, identity="first")

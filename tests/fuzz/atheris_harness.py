@@ -15,10 +15,10 @@ import atheris
 
 with atheris.instrument_imports(include=["meshkit_chaos"]):
     from meshkit_chaos.errors import JournalDamaged
-    from meshkit_chaos.journal.record import Record
+    from meshkit_chaos.journal.run_record import Record
     from meshkit_chaos.journal.sample_blocks import decode_block
     from meshkit_chaos.journal.store import parse_lines
-    from meshkit_chaos.judge.judge import judge
+    from meshkit_chaos.judge.run_evaluation import judge
     from meshkit_chaos.measure.exposition_parser import MetricFilter, parse_page
     from meshkit_chaos.promql import PromQLError
     from meshkit_chaos.promql import parse as parse_query

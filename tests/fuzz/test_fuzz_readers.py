@@ -18,16 +18,16 @@ from mangled import MOST_MB, bounded, mangle, mangled, peak_mb
 
 from meshkit_chaos.errors import JournalDamaged
 from meshkit_chaos.journal import events as ev
-from meshkit_chaos.journal.record import Record, fault_windows, outstanding_faults
 from meshkit_chaos.journal.record_reader import read_record
+from meshkit_chaos.journal.run_record import Record, fault_windows, outstanding_faults
 from meshkit_chaos.journal.sample_blocks import Block, decode_block
 from meshkit_chaos.journal.store import JOURNAL, SAMPLES, parse_lines
 from meshkit_chaos.json_codec import encode_pretty
-from meshkit_chaos.judge.judge import judge
+from meshkit_chaos.judge.run_evaluation import judge
 from meshkit_chaos.measure.exposition_parser import MetricFilter, ParsedPage, parse_page
 from meshkit_chaos.measure.grafana_frames import UnusableResponse, parse_frames
+from meshkit_chaos.measure.metrics_server_interface import FetchResult, RequestFailure, ServerInfo, SourceWindow
 from meshkit_chaos.measure.prometheus_api import PrometheusApi
-from meshkit_chaos.measure.source_api import FetchResult, RequestFailure, ServerInfo, SourceWindow
 from meshkit_chaos.promql import PromQLError
 from meshkit_chaos.promql import parse as parse_query
 from meshkit_chaos.run.watchdog_main import earliest_deadline

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from meshkit_chaos.gate.decision import Decision
-from meshkit_chaos.gate.evidence import gather_evidence
+from meshkit_chaos.gate.evidence_collection import gather_evidence
 from meshkit_chaos.gate.file_grammar import parse_instant_ns
 from meshkit_chaos.gate.overrides import Overrides
 from meshkit_chaos.gate.policy import Policy

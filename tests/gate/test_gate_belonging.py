@@ -15,7 +15,7 @@ from meshkit_chaos.dashboard.readiness.page import load_readiness
 from meshkit_chaos.dashboard.source_factory import build_sources
 from meshkit_chaos.gate.backtest import run_backtest
 from meshkit_chaos.gate.decision import Decision
-from meshkit_chaos.gate.decision_pipeline import evaluate_gate
+from meshkit_chaos.gate.decision_steps import evaluate_gate
 from meshkit_chaos.gate.overrides import Overrides
 from meshkit_chaos.gate.relaxed_scenarios import ScenarioSources
 from meshkit_chaos.gate.release_candidate import Subject

@@ -8,7 +8,7 @@ import pytest
 from msgspec import structs
 
 from meshkit_chaos.gate.decision import Decision
-from meshkit_chaos.gate.evidence import MAX_DIGEST_RESULTS, gather_evidence
+from meshkit_chaos.gate.evidence_collection import MAX_DIGEST_RESULTS, gather_evidence
 from meshkit_chaos.gate.policy import Policy
 from meshkit_chaos.gate.policy_evaluation import decide
 from meshkit_chaos.gate.policy_loader import load_policy

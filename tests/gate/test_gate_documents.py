@@ -18,7 +18,7 @@ from meshkit_chaos.gate.policy_loader import load_overrides, load_policy
 from meshkit_chaos.gate.scenario_selection import select_scenarios
 from meshkit_chaos.gate.schema import GateDocument, gate_reference, gate_schema
 from meshkit_chaos.json_codec import decode, encode
-from meshkit_chaos.scenario.lint.label_names import ScenarioLabels
+from meshkit_chaos.scenario.lint.similar_names import ScenarioLabels
 from meshkit_chaos.scenario.load import LoadResult
 
 HERE = Path(__file__).parent

@@ -6,8 +6,8 @@ import pytest
 from gate_worlds import COMMIT_POLICY, NOW, SUBJECT, decided, history, invocation, one_run, overrides, policy, result
 from msgspec import structs
 
-from meshkit_chaos.gate.evidence import gather_evidence
-from meshkit_chaos.gate.identical_builds import add_identical_build_failures
+from meshkit_chaos.gate.evidence_collection import gather_evidence
+from meshkit_chaos.gate.identical_build_failures import add_identical_build_failures
 from meshkit_chaos.gate.override_renewals import with_renewals
 from meshkit_chaos.gate.policy_evaluation import decide
 from meshkit_chaos.gate.policy_loader import parse_overrides
@@ -15,7 +15,7 @@ from meshkit_chaos.gate.relaxed_scenarios import ScenarioSources
 from meshkit_chaos.gate.release_candidate import Subject
 from meshkit_chaos.history.data_model import PastScenario, RecordedScenarios
 from meshkit_chaos.history.in_memory import MemoryHistory
-from meshkit_chaos.journal.binary_facts import BinaryFacts
+from meshkit_chaos.journal.executable_info import BinaryFacts
 from meshkit_chaos.judge.verdict import VerdictName
 from meshkit_chaos.scenario.load import load_environment
 

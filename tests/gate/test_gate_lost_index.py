@@ -9,8 +9,8 @@ import pytest
 from command_lines import command
 from gate_repository import AT, POLICY, TOO_STRICT, begun, check, put
 
-from meshkit_chaos.campaign.results import read_results
-from meshkit_chaos.gate import stale_index
+from meshkit_chaos.campaign.result_loader import read_results
+from meshkit_chaos.gate import stale_index_check
 
 
 def test_nothing_goes_on_until_it_is_rebuilt(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -56,7 +56,7 @@ def test_what_other_writers_have_under_way_holds_no_release_up(backup: Path, mon
     ended = check()
     assert ended.code == 0
     assert ended.out == golden
-    monkeypatch.setattr(stale_index, "MAX_UNINDEXED_BUNDLES", 1)
+    monkeypatch.setattr(stale_index_check, "MAX_UNINDEXED_BUNDLES", 1)
     assert check().code == 2
 
 

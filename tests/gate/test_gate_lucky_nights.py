@@ -13,7 +13,7 @@ from gate_worlds import COMMIT_POLICY, decided, history, one_run, overrides, pol
 from msgspec import structs
 from test_gate_evasions import entry, file
 
-from meshkit_chaos.gate.fix_confirmation import REQUIRED_PASSES
+from meshkit_chaos.gate.intermittent_failure_fixes import REQUIRED_PASSES
 from meshkit_chaos.history.data_model import PastScenario
 from meshkit_chaos.judge.verdict import VerdictName
 

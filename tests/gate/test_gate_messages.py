@@ -12,9 +12,9 @@ from gate_repository import git
 from life_model import FAST, MESH, ROUTES, SLOW
 from real_repository import PEOPLE, REFS, decision, imported_run, pushed, start, write
 
-from meshkit_chaos.campaign.ci_run import ci_run_url
-from meshkit_chaos.history.confounding_changes import describe_other_changes
+from meshkit_chaos.campaign.ci_run_url import ci_run_url
 from meshkit_chaos.history.data_model import ResultQuery
+from meshkit_chaos.history.non_code_changes import describe_other_changes
 from meshkit_chaos.history.project_history import open_history
 from meshkit_chaos.notify.outbox import Outbox
 

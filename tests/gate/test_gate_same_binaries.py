@@ -8,8 +8,8 @@ from life_model import SCENARIO, SCENARIOS
 from life_oracle import Scenario
 from msgspec import structs
 
-from meshkit_chaos.gate.evidence import gather_evidence
-from meshkit_chaos.gate.identical_builds import add_identical_build_failures
+from meshkit_chaos.gate.evidence_collection import gather_evidence
+from meshkit_chaos.gate.identical_build_failures import add_identical_build_failures
 from meshkit_chaos.gate.policy_evaluation import decide
 from meshkit_chaos.gate.relaxed_scenarios import ScenarioSources
 from meshkit_chaos.gate.scenario_files import DefinedScenario, ScenarioFiles

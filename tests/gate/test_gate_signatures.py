@@ -12,7 +12,7 @@ from msgspec import structs
 from test_gate_law import ACCEPT
 
 from meshkit_chaos.gate.decision import Decision
-from meshkit_chaos.gate.evidence import gather_evidence
+from meshkit_chaos.gate.evidence_collection import gather_evidence
 from meshkit_chaos.gate.override_signatures import check_signatures
 from meshkit_chaos.gate.overrides import SIGNATURE_NAMESPACE, Overrides, Proof
 from meshkit_chaos.gate.policy_evaluation import decide

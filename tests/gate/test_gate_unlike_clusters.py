@@ -8,7 +8,7 @@ from msgspec import structs
 from test_gate_comparing import FAST, POLICY, about, new, release
 
 from meshkit_chaos.gate.backtest import run_backtest
-from meshkit_chaos.gate.evidence import MAX_FAILURES, gather_evidence
+from meshkit_chaos.gate.evidence_collection import MAX_FAILURES, gather_evidence
 from meshkit_chaos.gate.policy_evaluation import decide
 from meshkit_chaos.gate.policy_selftest import run_self_test
 from meshkit_chaos.gate.scenario_strictness import Relaxation, RelaxedScenario

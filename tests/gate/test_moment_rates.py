@@ -10,7 +10,7 @@ from types import ModuleType
 
 import pytest
 
-from meshkit_chaos.judge.repeat_decision import failure_probability
+from meshkit_chaos.judge.repeated_run_verdicts import failure_probability
 from meshkit_chaos.scenario.model import Repeats
 
 ROOT = Path(__file__).parents[2]

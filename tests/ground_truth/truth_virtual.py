@@ -22,7 +22,7 @@ from truth_system import LEVER_TIME, TrueSystem
 from meshkit_chaos.environments.virtual_time import VirtualClock, VirtualTimeLoop, run_in_virtual_time
 from meshkit_chaos.journal.record_reader import read_record
 from meshkit_chaos.json_codec import to_plain_data
-from meshkit_chaos.judge.judge import judge
+from meshkit_chaos.judge.run_evaluation import judge
 from meshkit_chaos.measure.sampler import Sampler
 from meshkit_chaos.plan import Plan, capabilities_of, make_plan
 from meshkit_chaos.run.runner import RunRequest, run_once

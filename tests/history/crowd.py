@@ -17,7 +17,7 @@ from importlib import import_module
 from operator import attrgetter
 from pathlib import Path
 
-from meshkit_chaos.campaign.results import read_results
+from meshkit_chaos.campaign.result_loader import read_results
 from meshkit_chaos.clock import SystemClock
 
 
@@ -51,7 +51,7 @@ def kill(process: subprocess.Popen[bytes]) -> None:
 
 def main(location: str, artifacts: str, threads: str, *outs: str) -> None:
     try:
-        open_history = partial(import_module("meshkit_chaos.history.locations").open_history_at, create=True)
+        open_history = partial(import_module("meshkit_chaos.history.location_parser").open_history_at, create=True)
         status = attrgetter("status")
     except ModuleNotFoundError:  # the first release has other internal names
         open_history, status = partial(import_module("meshkit_chaos.history.places").open_place, make=True), attrgetter("how")

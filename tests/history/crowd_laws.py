@@ -11,7 +11,7 @@ from history_builder import everything
 from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.history.environment_leases import Leases
 from meshkit_chaos.history.integrity_check import verify_history
-from meshkit_chaos.history.locations import open_history_at
+from meshkit_chaos.history.location_parser import open_history_at
 from meshkit_chaos.slo import Duration
 
 PROCESSES, THREADS = 8, 25

@@ -18,9 +18,9 @@ from virtual_runs import document, invoke, scenario_text
 from meshkit_chaos.clock import Clock, ManualClock, ulid
 from meshkit_chaos.history.data_model import PastScenario, ResultQuery
 from meshkit_chaos.history.database import open_sqlite
-from meshkit_chaos.history.evidence_bundles import collect_evidence, write_evidence
+from meshkit_chaos.history.evidence_archives import collect_evidence, write_evidence
 from meshkit_chaos.history.file_store import FolderStore
-from meshkit_chaos.history.repository import History
+from meshkit_chaos.history.history_store import History
 
 Evidence = dict[str, bytes]
 JOURNAL = "runs/leader-killed/001/journal.jsonl"

@@ -9,7 +9,7 @@ import pytest
 from msgspec import structs
 from virtual_runs import document, invoke, scenario_text
 
-from meshkit_chaos.campaign.results import read_results
+from meshkit_chaos.campaign.result_loader import read_results
 from meshkit_chaos.history.data_model import PastScenario
 from meshkit_chaos.history.result_conversion import plan_digest, to_history_values
 from meshkit_chaos.journal.record_reader import read_record

@@ -13,7 +13,7 @@ from history_builder import START, crashed, everything, evidence_of, opened, var
 from meshkit_chaos.clock import ManualClock
 from meshkit_chaos.errors import HistoryProblem
 from meshkit_chaos.history.integrity_check import verify_history
-from meshkit_chaos.history.locations import open_history_at, open_remote_store
+from meshkit_chaos.history.location_parser import open_history_at, open_remote_store
 from meshkit_chaos.history.remote_sync import TransferReport, pull, push
 from meshkit_chaos.history.s3_store import BucketStore
 

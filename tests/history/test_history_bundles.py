@@ -16,10 +16,10 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from meshkit_chaos.errors import ChaosError, HistoryProblem
-from meshkit_chaos.history import evidence_bundles
-from meshkit_chaos.history.evidence_bundles import collect_evidence, pack_bundle, unpack_bundle, write_evidence
+from meshkit_chaos.history import evidence_archives
+from meshkit_chaos.history.evidence_archives import collect_evidence, pack_bundle, unpack_bundle, write_evidence
 from meshkit_chaos.history.evidence_files import digest, is_continuation, is_evidence
-from meshkit_chaos.history.repository import evaluate_evidence
+from meshkit_chaos.history.history_store import evaluate_evidence
 from thoroughness import examples
 
 ULID = "01KDVDNA006AZDBMR4JV1NWV0A"
@@ -123,8 +123,8 @@ def test_an_altered_bundle_is_refused(case: str) -> None:
 
 def test_a_bomb_is_refused_before_it_unfolds(monkeypatch: pytest.MonkeyPatch, golden) -> None:
     """Trap 26: a small file that unpacks to more than the limit is refused at the limit."""
-    monkeypatch.setattr(evidence_bundles, "MAX_EVIDENCE_BYTES", 2**20)
-    monkeypatch.setattr(evidence_bundles, "MAX_FILES", 10)
+    monkeypatch.setattr(evidence_archives, "MAX_EVIDENCE_BYTES", 2**20)
+    monkeypatch.setattr(evidence_archives, "MAX_FILES", 10)
     tar = tar_of((LOG, bytes(2**22), as_it_is))
     with pytest.raises(HistoryProblem) as raised:
         unpack_bundle(*named(tar))
@@ -240,5 +240,5 @@ def test_any_change_to_a_record_is_borne(name: str, place: int, junk: bytes, gon
 def test_a_bundle_of_little_else_than_samples_comes_back_whole() -> None:
     """It is stored without being compressed a second time."""
     evidence = {LOG: b"{}\n", f"runs/a/001/samples/{'0' * 32}": bytes(2**20)}
-    name, data = evidence_bundles.pack_bundle(evidence, invocation="0" * 26, wall_ns=0)
+    name, data = evidence_archives.pack_bundle(evidence, invocation="0" * 26, wall_ns=0)
     assert (unpack_bundle(name, data), len(data) > 2**20) == (evidence, True)

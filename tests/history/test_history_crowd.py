@@ -11,7 +11,7 @@ from history_builder import everything, evidence_of, opened
 
 from meshkit_chaos.errors import HistoryProblem
 from meshkit_chaos.history import index_writes
-from meshkit_chaos.history.repository import EvaluatedBundle, History, evaluate_evidence
+from meshkit_chaos.history.history_store import EvaluatedBundle, History, evaluate_evidence
 
 
 @pytest.mark.slow

@@ -23,11 +23,11 @@ from meshkit_chaos.errors import HistoryProblem, UsageError
 from meshkit_chaos.history.change_tracking import changed_since
 from meshkit_chaos.history.data_model import RunContext
 from meshkit_chaos.history.database import Database, open_postgres, open_sqlite
+from meshkit_chaos.history.history_store import History
 from meshkit_chaos.history.index_tables import metadata, rates
 from meshkit_chaos.history.integrity_check import rebuild_index, verify_history
-from meshkit_chaos.history.locations import open_history_at
+from meshkit_chaos.history.location_parser import open_history_at
 from meshkit_chaos.history.optional_tables import OPTIONAL_TABLES, UNRELEASED_SCHEMAS
-from meshkit_chaos.history.repository import History
 from meshkit_chaos.history.retention_cleanup import prune_invocations
 from meshkit_chaos.history.retention_rules import RetentionRules, decide_retention
 from meshkit_chaos.history.schema_info import SCHEMA_VERSION

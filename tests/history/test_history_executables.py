@@ -10,7 +10,7 @@ from history_builder import JOURNAL, Evidence, everything, evidence_of, opened, 
 from msgspec import structs
 
 from meshkit_chaos.cli.app import run
-from meshkit_chaos.journal.binary_facts import BinaryFacts
+from meshkit_chaos.journal.executable_info import BinaryFacts
 from meshkit_chaos.json_codec import encode, to_plain_data
 from meshkit_chaos.native.build_report import BuildReport, BuiltBinary
 

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 from history_builder import JOURNAL, LOG, TWO, Evidence, crashed, everything, evidence_of, opened, variant, written
 
-from meshkit_chaos.campaign.results import read_results
+from meshkit_chaos.campaign.result_loader import read_results
 from meshkit_chaos.errors import HistoryProblem, JournalDamaged
 from meshkit_chaos.history.data_model import ResultQuery
 from meshkit_chaos.history.result_conversion import to_history_values

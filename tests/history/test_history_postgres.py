@@ -22,13 +22,13 @@ from meshkit_chaos.history import index_writes
 from meshkit_chaos.history.change_tracking import changed_since
 from meshkit_chaos.history.data_model import ResultQuery
 from meshkit_chaos.history.database import open_postgres
+from meshkit_chaos.history.history_store import evaluate_evidence
 from meshkit_chaos.history.index_reader import load_invocation
-from meshkit_chaos.history.invalidation_marks import Mark
-from meshkit_chaos.history.locations import open_history_at
+from meshkit_chaos.history.location_parser import open_history_at
 from meshkit_chaos.history.optional_tables import OPTIONAL_TABLES
-from meshkit_chaos.history.repository import evaluate_evidence
 from meshkit_chaos.history.retention_cleanup import prune_invocations
 from meshkit_chaos.history.retention_rules import RetentionDecision
+from meshkit_chaos.history.run_invalidations import Mark
 
 pytestmark = pytest.mark.slow
 

@@ -8,8 +8,8 @@ from history_builder import everything, evidence_of, opened, variant, written
 from virtual_runs import document, scenario_text
 
 from meshkit_chaos.history.integrity_check import verify_history
-from meshkit_chaos.history.overview_reader import DatabaseOverview
-from meshkit_chaos.history.result_cells import summarise_as_cell
+from meshkit_chaos.history.result_summaries import summarise_as_cell
+from meshkit_chaos.history.summary_reader import DatabaseOverview
 
 QUIET = document(scenario_text(steps="[{wait: 3s}]", objectives="[{stay: one-leader, during: hold}]"))
 

@@ -23,10 +23,10 @@ from meshkit_chaos.history.data_model import (
     PastScenario,
     ResultQuery,
 )
+from meshkit_chaos.history.history_store import History
 from meshkit_chaos.history.in_memory import HistoryAsOf, MemoryHistory
 from meshkit_chaos.history.index_reader import IndexReader
 from meshkit_chaos.history.lazy_reader import LazyReader
-from meshkit_chaos.history.repository import History
 from meshkit_chaos.history.scenario_renames import RenamingReader
 from meshkit_chaos.judge.verdict import VerdictName
 from thoroughness import examples

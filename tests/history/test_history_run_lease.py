@@ -13,7 +13,7 @@ from history_builder import opened
 from virtual_runs import Staged, at, invoke
 
 from meshkit_chaos.campaign.invocation_log import InvocationStarted, read_invocation_log
-from meshkit_chaos.campaign.results import read_results
+from meshkit_chaos.campaign.result_loader import read_results
 from meshkit_chaos.clock import ManualClock
 from meshkit_chaos.errors import EnvironmentBusy, HistoryProblem
 from meshkit_chaos.execution.leases import HeldLease, hold_lease

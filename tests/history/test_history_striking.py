@@ -15,8 +15,8 @@ from meshkit_chaos.history.injection_windows import (
     injection_window,
 )
 from meshkit_chaos.history.integrity_check import rebuild_index, verify_history
-from meshkit_chaos.history.overview_reader import DatabaseOverview
-from meshkit_chaos.history.result_cells import summarise_as_cell
+from meshkit_chaos.history.result_summaries import summarise_as_cell
+from meshkit_chaos.history.summary_reader import DatabaseOverview
 
 SECOND = 10**9
 

@@ -15,7 +15,7 @@ from history_builder import SECOND, START, crashed, everything, evidence_of, ope
 from meshkit_chaos.errors import HistoryProblem, UsageError
 from meshkit_chaos.history.file_store import FolderStore
 from meshkit_chaos.history.git_branch_store import GitBranchStore
-from meshkit_chaos.history.locations import open_remote_store
+from meshkit_chaos.history.location_parser import open_remote_store
 from meshkit_chaos.history.remote_sync import TransferReport, pull, push
 
 GIT_HOME = {"GIT_CONFIG_NOSYSTEM": "1", "GIT_CONFIG_GLOBAL": os.devnull}

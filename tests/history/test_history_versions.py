@@ -21,7 +21,7 @@ from served import served
 from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.history.injection_windows import distinct_windows
 from meshkit_chaos.history.integrity_check import verify_history
-from meshkit_chaos.history.locations import open_history_at
+from meshkit_chaos.history.location_parser import open_history_at
 from unpacking import untar
 
 pytestmark = pytest.mark.slow

@@ -7,7 +7,7 @@ from pathlib import Path
 from meshkit_chaos.journal.record_reader import read_record
 from meshkit_chaos.journal.store import JOURNAL
 from meshkit_chaos.json_codec import encode_pretty
-from meshkit_chaos.judge.judge import judge
+from meshkit_chaos.judge.run_evaluation import judge
 
 EXPECTED = "expected-verdict.json"
 HERE = Path(__file__).parent

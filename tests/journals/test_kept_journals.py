@@ -12,10 +12,10 @@ from kept import EXPECTED, folders, judged
 
 from golden_files import check_golden
 from meshkit_chaos.journal import events as ev
-from meshkit_chaos.journal.record import Record, fault_windows, outstanding_faults, phase_spans
 from meshkit_chaos.journal.record_reader import read_record
+from meshkit_chaos.journal.run_record import Record, fault_windows, outstanding_faults, phase_spans
 from meshkit_chaos.journal.store import JOURNAL, parse_lines
-from meshkit_chaos.judge.judge import judge
+from meshkit_chaos.judge.run_evaluation import judge
 from meshkit_chaos.run.watchdog_main import earliest_deadline
 
 each_kept = pytest.mark.parametrize("folder", folders(), ids=lambda folder: folder.name)

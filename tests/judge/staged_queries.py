@@ -11,7 +11,7 @@ from staged_run import T0, S, Staged, Value
 
 from meshkit_chaos.indicators import IndicatorPoint, IndicatorTracker, JournalFacts
 from meshkit_chaos.journal import events as ev
-from meshkit_chaos.journal.record import Record
+from meshkit_chaos.journal.run_record import Record
 from meshkit_chaos.journal.samples import Samples
 from meshkit_chaos.promql import Series, is_stale
 from meshkit_chaos.slo import Band, Indicator

@@ -10,7 +10,7 @@ from msgspec import structs
 
 from meshkit_chaos.faults import Kill, Pause, Resume, Start
 from meshkit_chaos.journal import events as ev
-from meshkit_chaos.journal.record import Record
+from meshkit_chaos.journal.run_record import Record
 from meshkit_chaos.journal.samples import Round, Samples
 from meshkit_chaos.plan.plan_graph import Capabilities, HoldNode, InjectNode, Plan, RevertNode
 from meshkit_chaos.promql.series import STALE, Labels, Series, make_labels

@@ -8,7 +8,7 @@ import pytest
 from staged_queries import in_hold, record_of
 from staged_run import ONE_LEADER, S, Staged, Value, leader_killed
 
-from meshkit_chaos.judge.judge import judge
+from meshkit_chaos.judge.run_evaluation import judge
 from meshkit_chaos.slo import Band, Duration, Indicator, Objective
 
 PAGE: dict[str, Value] = {

@@ -6,7 +6,7 @@ import pytest
 from msgspec import structs
 from staged_run import CONVERGE, MS, S, Staged
 
-from meshkit_chaos.judge.judge import judge
+from meshkit_chaos.judge.run_evaluation import judge
 from meshkit_chaos.slo import Duration, Objective
 
 STAY = Objective(id="stays", form="stay", indicator="one-leader", during="hold")

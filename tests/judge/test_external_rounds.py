@@ -9,11 +9,11 @@ from msgspec import structs
 from staged_run import CONVERGE, DESCRIBED, ONE_LEADER, T0, S, Staged, numbered, with_events
 
 from meshkit_chaos.journal import events as ev
-from meshkit_chaos.journal.record import Record
+from meshkit_chaos.journal.run_record import Record
 from meshkit_chaos.journal.sample_recorder import Recorder
 from meshkit_chaos.journal.samples import Round, Samples
 from meshkit_chaos.judge.indicator_series import evaluation_settings, missing_metrics_hint, series_of
-from meshkit_chaos.judge.judge import judge
+from meshkit_chaos.judge.run_evaluation import judge
 from meshkit_chaos.promql import make_labels
 from meshkit_chaos.slo import Band, Indicator
 

@@ -7,7 +7,7 @@ from staged_run import S, Staged, leader_killed, with_events
 
 from meshkit_chaos.journal import events as ev
 from meshkit_chaos.journal.gateway_outages import GATEWAY
-from meshkit_chaos.judge.judge import judge
+from meshkit_chaos.judge.run_evaluation import judge
 
 
 @pytest.mark.parametrize(

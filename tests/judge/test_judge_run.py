@@ -11,10 +11,10 @@ from msgspec import structs
 from staged_run import CONVERGE, ERRORS, MS, ONE_LEADER, S, Staged, leader_killed, with_events, without
 
 from meshkit_chaos.journal import events as ev
-from meshkit_chaos.journal.record import Record
+from meshkit_chaos.journal.run_record import Record
 from meshkit_chaos.journal.samples import Samples
 from meshkit_chaos.json_codec import encode
-from meshkit_chaos.judge.judge import judge
+from meshkit_chaos.judge.run_evaluation import judge
 from meshkit_chaos.judge.verdict import Finding, Verdict
 from meshkit_chaos.slo import Duration
 from thoroughness import examples

@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 from staged_run import DESCRIBED, MEMBERS, MS, T0, S, Staged, with_events
 
 from meshkit_chaos.indicators import JournalFacts
-from meshkit_chaos.journal.record import Record
+from meshkit_chaos.journal.run_record import Record
 from meshkit_chaos.journal.sample_recorder import MemberSamples, Recorder, Sample
 from meshkit_chaos.journal.samples import Round
 from meshkit_chaos.judge.indicator_series import series_of

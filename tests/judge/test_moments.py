@@ -7,8 +7,8 @@ from hypothesis import strategies as st
 from msgspec import structs
 from staged_strikes import SECOND, WINDOW, strike
 
-from meshkit_chaos.judge.offset_coverage import longest_gap, summarize_injections
-from meshkit_chaos.judge.repeat_decision import combine_runs
+from meshkit_chaos.judge.injection_offset_coverage import longest_gap, summarize_injections
+from meshkit_chaos.judge.repeated_run_verdicts import combine_runs
 from meshkit_chaos.judge.verdict import Finding, Measurement, Verdict, VerdictName
 from meshkit_chaos.scenario.model import Repeats
 

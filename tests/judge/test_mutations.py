@@ -8,8 +8,8 @@ import pytest
 from msgspec import structs
 from staged_run import CONVERGE, ERRORS, MS, ONE_LEADER, S, Staged, leader_killed
 
-from meshkit_chaos.judge.judge import judge
 from meshkit_chaos.judge.objective_mutations import MUTATIONS, Mutant, evaluate_mutants
+from meshkit_chaos.judge.run_evaluation import judge
 from meshkit_chaos.slo import Band, Duration, Indicator, Objective
 
 TIMED = ["never recovers", "recovers late", "vanishes", "is NaN", "stays flat", "is not sampled"]

@@ -13,7 +13,7 @@ from staged_run import CONVERGE, ONE_LEADER, T0, S, Staged, Value, leader_killed
 
 from meshkit_chaos.indicators import IndicatorPoint
 from meshkit_chaos.judge.indicator_series import series_of
-from meshkit_chaos.judge.judge import judge
+from meshkit_chaos.judge.run_evaluation import judge
 from meshkit_chaos.judge.verdict import Verdict
 from meshkit_chaos.slo import Band, Indicator, Missing
 

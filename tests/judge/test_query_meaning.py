@@ -9,7 +9,7 @@ from msgspec import structs
 from staged_queries import HOLD, WALL_S, in_hold, record_of, states
 from staged_run import DESCRIBED, T0, S, Value, with_events
 
-from meshkit_chaos.journal.record import Record
+from meshkit_chaos.journal.run_record import Record
 from meshkit_chaos.journal.samples import Samples
 from meshkit_chaos.promql import Series, make_labels
 

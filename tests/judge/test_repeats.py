@@ -12,9 +12,9 @@ from msgspec import structs
 from staged_run import Staged
 
 from meshkit_chaos.judge.exit_code import exit_code
+from meshkit_chaos.judge.host_overload_exemption import EXCUSED
 from meshkit_chaos.judge.invocation_verdict import build_invocation_verdict
-from meshkit_chaos.judge.judge import judge, not_run_verdict
-from meshkit_chaos.judge.repeat_decision import (
+from meshkit_chaos.judge.repeated_run_verdicts import (
     any_failure_probability,
     combine_runs,
     decide_repeats,
@@ -23,7 +23,7 @@ from meshkit_chaos.judge.repeat_decision import (
     extra_runs,
     failure_probability,
 )
-from meshkit_chaos.judge.shortage_exemption import EXCUSED
+from meshkit_chaos.judge.run_evaluation import judge, not_run_verdict
 from meshkit_chaos.judge.verdict import EnvironmentName, Finding, Verdict, VerdictName
 from meshkit_chaos.scenario.model import Repeats
 

@@ -13,7 +13,7 @@ from staged_run import CONVERGE, MS, T0, S, Staged
 
 from meshkit_chaos.journal.sample_recorder import Recorder
 from meshkit_chaos.journal.samples import Round
-from meshkit_chaos.judge.judge import judge
+from meshkit_chaos.judge.run_evaluation import judge
 from meshkit_chaos.judge.verdict import Finding
 from meshkit_chaos.promql import make_labels
 from meshkit_chaos.slo import Band, Duration, Indicator, Probe, TcpCheck

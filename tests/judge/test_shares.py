@@ -11,9 +11,9 @@ from msgspec import structs
 from staged_run import MS, S, Staged, Value, numbered
 
 from meshkit_chaos.journal import events as ev
-from meshkit_chaos.journal.record import PhaseSpan
+from meshkit_chaos.journal.run_record import PhaseSpan
 from meshkit_chaos.journal.samples import Samples
-from meshkit_chaos.judge.judge import judge
+from meshkit_chaos.judge.run_evaluation import judge
 from meshkit_chaos.judge.stay_objectives import SampleSpan, Tolerance, measure_state_share, share_verdict
 from meshkit_chaos.judge.verdict import Finding
 from meshkit_chaos.slo import Duration, Goodness, Objective, Ratio

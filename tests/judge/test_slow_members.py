@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from meshkit_chaos.indicators.round_completeness import expected_absent_members
-from meshkit_chaos.journal.record import FaultWindow
+from meshkit_chaos.journal.run_record import FaultWindow
 from meshkit_chaos.journal.samples import Round
 
 TIMEOUT, REFUSED, PROMETHEUS = "no whole answer within 200ms", "connection refused", "its scrape failed (up is not 1)"

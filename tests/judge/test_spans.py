@@ -6,8 +6,8 @@ import pytest
 
 from meshkit_chaos.faults import Kill, Start
 from meshkit_chaos.journal import events as ev
-from meshkit_chaos.journal.record import Record
-from meshkit_chaos.judge.stay_phase_spans import find_phase_spans
+from meshkit_chaos.journal.run_record import Record
+from meshkit_chaos.judge.stay_objective_periods import find_phase_spans
 
 MS = 10**6
 

@@ -17,15 +17,15 @@ from typing import Any
 
 import yaml
 
-from meshkit_chaos.campaign.results import read_results
+from meshkit_chaos.campaign.result_loader import read_results
 from meshkit_chaos.clock import SystemClock, ulid
 from meshkit_chaos.environments.command_allowlist import build_allowlist, environment_commands
 from meshkit_chaos.environments.kinds.driver import EnvironmentRequest
 from meshkit_chaos.environments.kinds.kubernetes.client.resources import KubeObject
 from meshkit_chaos.environments.kinds.kubernetes.driver import DRIVER
 from meshkit_chaos.environments.kinds.kubernetes.environment import KubernetesEnvironment
-from meshkit_chaos.environments.kinds.kubernetes.fake.behaviour import ClusterBehaviour
 from meshkit_chaos.environments.kinds.kubernetes.fake.cluster import FakeCluster, process_backed_cluster
+from meshkit_chaos.environments.kinds.kubernetes.fake.cluster_settings import ClusterBehaviour
 from meshkit_chaos.environments.kinds.kubernetes.lease import LEASE_DURATION_S
 from meshkit_chaos.environments.kinds.simulated.environment import SimulatedEnvironment
 from meshkit_chaos.faults import LinkPolicy, Shape

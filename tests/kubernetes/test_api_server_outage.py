@@ -6,7 +6,7 @@ from pathlib import Path
 
 from kube_world import in_loop, world_in
 
-from meshkit_chaos.environments.gateway_watch import watch_gateway
+from meshkit_chaos.environments.gateway_outage_detector import watch_gateway
 from meshkit_chaos.journal.events import ProblemNoted
 from meshkit_chaos.journal.gateway_outages import GATEWAY
 

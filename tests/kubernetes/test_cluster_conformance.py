@@ -15,7 +15,7 @@ from kube_world import (
 )
 
 from meshkit_chaos import conformance as kit
-from meshkit_chaos.conformance import elsewhere_main
+from meshkit_chaos.conformance import undo_subprocess_main
 from meshkit_chaos.environments.kinds.kubernetes.client.resources import (
     KubeObject,
 )
@@ -52,7 +52,7 @@ def case_in(folder: Path, mesh: str = "statefulset", fault: str = "") -> kit.Cas
         if mesh == "statefulset" and not fault:
             await kit.undo_elsewhere(folder / environment.marker, calls)
         else:
-            await elsewhere_main.main(folder / environment.marker, encode(calls))
+            await undo_subprocess_main.main(folder / environment.marker, encode(calls))
 
     parameters = STEPS.get(fault, {}).get("with", {})
     tolls = fault.endswith("-pressure")  # packets are not counted

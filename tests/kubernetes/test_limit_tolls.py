@@ -12,14 +12,14 @@ from typing import Any
 import pytest
 from kube_world import ACCOUNT, MINUTE, STEPS, in_loop, plan_of, world_in
 
+from meshkit_chaos.environments.kinds.kubernetes.actions.cgroup_counters import CgroupSample
+from meshkit_chaos.environments.kinds.kubernetes.actions.resource_usage_monitor import build_meter_pod
 from meshkit_chaos.environments.kinds.kubernetes.client.resources import KubeObject
 from meshkit_chaos.environments.kinds.kubernetes.cluster_requirements import ClusterNeed, find_cluster_needs
 from meshkit_chaos.environments.kinds.kubernetes.driver import DRIVER
 from meshkit_chaos.environments.kinds.kubernetes.environment import KubernetesEnvironment
 from meshkit_chaos.environments.kinds.kubernetes.environment_state import resolve_settings
-from meshkit_chaos.environments.kinds.kubernetes.fake.node import is_running
-from meshkit_chaos.environments.kinds.kubernetes.levers.cgroup_counters import CgroupSample
-from meshkit_chaos.environments.kinds.kubernetes.levers.limit_meters import build_meter_pod
+from meshkit_chaos.environments.kinds.kubernetes.fake.kubelet_and_controllers import is_running
 from meshkit_chaos.environments.kinds.kubernetes.rbac import build_rbac_manifests
 from meshkit_chaos.faults import CATALOGUE, Aim, Pause, Resume
 from meshkit_chaos.faults.effect_evidence import InjectionProof

@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from meshkit_chaos.environments.kinds.kubernetes.levers.pause import PAUSE_SCRIPT, build_pause_pod
+from meshkit_chaos.environments.kinds.kubernetes.actions.pause import PAUSE_SCRIPT, build_pause_pod
 from meshkit_chaos.errors import EnvironmentProblem
 
 

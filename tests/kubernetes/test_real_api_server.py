@@ -35,6 +35,8 @@ from kube_world import (
 )
 from msgspec import structs
 
+from meshkit_chaos.environments.kinds.kubernetes.actions.chaos_mesh_objects import build_pod_selector
+from meshkit_chaos.environments.kinds.kubernetes.actions.pause import build_pause_pod
 from meshkit_chaos.environments.kinds.kubernetes.client.api import DRY_RUN, ApiRefusal
 from meshkit_chaos.environments.kinds.kubernetes.client.resources import (
     LEASES,
@@ -48,8 +50,6 @@ from meshkit_chaos.environments.kinds.kubernetes.client.resources import (
 from meshkit_chaos.environments.kinds.kubernetes.driver import DRIVER
 from meshkit_chaos.environments.kinds.kubernetes.environment import KubernetesEnvironment
 from meshkit_chaos.environments.kinds.kubernetes.lease import LEASE_DURATION_S
-from meshkit_chaos.environments.kinds.kubernetes.levers.chaos_mesh_objects import build_pod_selector
-from meshkit_chaos.environments.kinds.kubernetes.levers.pause import build_pause_pod
 from meshkit_chaos.environments.kinds.process.certificates.authority import Validity, issue_certificate, new_authority
 from meshkit_chaos.environments.kinds.process.member_specs import free_ports
 from meshkit_chaos.errors import EnvironmentBusy, EnvironmentProblem

@@ -18,19 +18,19 @@ from kube_world import (
 )
 
 from meshkit_chaos.clock import SystemClock
+from meshkit_chaos.environments.kinds.kubernetes.actions.chaos_mesh_objects import explain_not_injected, is_injected
+from meshkit_chaos.environments.kinds.kubernetes.actions.kill_and_stop import find_exit_code
+from meshkit_chaos.environments.kinds.kubernetes.actions.network_faults import find_active_layers
 from meshkit_chaos.environments.kinds.kubernetes.client.api import ApiRefusal, KubeApi
 from meshkit_chaos.environments.kinds.kubernetes.client.kubeconfig import ClusterEntry, KubeContext, UserEntry
 from meshkit_chaos.environments.kinds.kubernetes.client.resources import (
     LEASES,
     dig,
 )
-from meshkit_chaos.environments.kinds.kubernetes.levers.chaos_mesh_objects import explain_not_injected, is_injected
-from meshkit_chaos.environments.kinds.kubernetes.levers.kill_and_stop import find_exit_code
-from meshkit_chaos.environments.kinds.kubernetes.levers.network_faults import find_active_layers
 from meshkit_chaos.environments.kinds.kubernetes.member_pods import MemberPod, WorkloadPods
 from meshkit_chaos.environments.kinds.kubernetes.pod_connections import PodConnector, build_pod_client
 from meshkit_chaos.environments.kinds.kubernetes.run_namespace import describe_deletion_blockers
-from meshkit_chaos.measure.loopback_server import HttpResponse, Request, serve_on_loopback
+from meshkit_chaos.measure.loopback_http_server import HttpResponse, Request, serve_on_loopback
 from meshkit_chaos.scenario.kinds.kubernetes.settings import KubernetesSettings
 
 RECORDED = {path.stem: json.loads(path.read_bytes()) for path in sorted(Path(__file__).with_name("recorded").glob("*.json"))}

@@ -22,12 +22,12 @@ from functools import lru_cache
 from pathlib import Path
 from typing import TypeVar
 
-from meshkit_chaos.environments.processes import DATA_PREFIX, find_marked, read_process_stat
+from meshkit_chaos.environments.marked_processes import DATA_PREFIX, find_marked, read_process_stat
 from meshkit_chaos.journal import events as ev
-from meshkit_chaos.journal.record import Record
 from meshkit_chaos.journal.record_reader import read_record
+from meshkit_chaos.journal.run_record import Record
 from meshkit_chaos.journal.store import JOURNAL, parse_lines
-from meshkit_chaos.judge.judge import judge
+from meshkit_chaos.judge.run_evaluation import judge
 from meshkit_chaos.judge.verdict import Verdict
 from stopping import stop_command
 

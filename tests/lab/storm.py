@@ -18,9 +18,9 @@ from typing import Final, Literal
 from lab_disk import SmallDisk
 from lab_runs import PATIENCE_S, PROMISED_S, Corner, LabRun, Seen, let_pass, wait_for
 
-from meshkit_chaos.environments.processes import find_marked, read_process_stat
+from meshkit_chaos.environments.marked_processes import find_marked, read_process_stat
 from meshkit_chaos.journal import events as ev
-from meshkit_chaos.journal.record import Record
+from meshkit_chaos.journal.run_record import Record
 from meshkit_chaos.journal.store import JOURNAL
 from meshkit_chaos.judge.verdict import Verdict
 from meshkit_chaos.run.recovery import UNDO_TIMEOUT_NS

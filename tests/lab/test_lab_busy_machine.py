@@ -10,8 +10,8 @@ from collections.abc import Iterator
 import pytest
 from lab_runs import PATIENCE_S, Corner
 
-from meshkit_chaos.execution.run_targets import MACHINE_VARIABLE
-from meshkit_chaos.judge.shortage_exemption import MACHINE_RESOURCES_ID
+from meshkit_chaos.execution.environment_per_run import MACHINE_VARIABLE
+from meshkit_chaos.judge.host_overload_exemption import MACHINE_RESOURCES_ID
 
 _A_PROCESSOR = 4
 """So many for each."""

@@ -20,7 +20,7 @@ from fake_github import FakeGitHub
 from fake_slack import FakeSlack
 from served import served
 
-from meshkit_chaos.campaign.results import read_results
+from meshkit_chaos.campaign.result_loader import read_results
 from meshkit_chaos.cli.app import run
 from meshkit_chaos.judge.verdict import Verdict
 

@@ -14,7 +14,7 @@ from lab_runs import PATIENCE_S, Corner, LabRun, as_json, assert_passed, assert_
 from test_lab_crashes import kill_both
 
 from meshkit_chaos.environments.loader import open_environment
-from meshkit_chaos.environments.registry import environment_folder
+from meshkit_chaos.environments.persistent_registry import environment_folder
 from meshkit_chaos.errors import CannotRun
 from meshkit_chaos.faults import SWITCH
 from meshkit_chaos.journal import events as ev

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 from lab_runs import Corner, assert_passed
 
-from meshkit_chaos.campaign.results import read_results
+from meshkit_chaos.campaign.result_loader import read_results
 from meshkit_chaos.journal import events as ev
 
 pytestmark = pytest.mark.slow

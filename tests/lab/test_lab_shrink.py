@@ -8,7 +8,7 @@ import re
 import pytest
 from lab_runs import Corner
 
-from meshkit_chaos.campaign.results import read_results
+from meshkit_chaos.campaign.result_loader import read_results
 from meshkit_chaos.campaign.shrink_attempts import TRIES, read_shrink_log
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]

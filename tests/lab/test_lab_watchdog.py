@@ -18,7 +18,7 @@ from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.environments.syscalls import pidfd_open
 from meshkit_chaos.faults import Resume
 from meshkit_chaos.journal import events as ev
-from meshkit_chaos.journal.record import Record
+from meshkit_chaos.journal.run_record import Record
 from meshkit_chaos.run.watchdog_main import HeartbeatMonitor, _watch_runner, earliest_deadline
 
 RUNNER_THAT_FORKS = """

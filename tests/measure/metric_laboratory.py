@@ -14,11 +14,11 @@ from metric_servers import HOW_TO_INSTALL, is_installed, scraping, until_ready
 from meshkit_chaos.clock import Clock, ulid
 from meshkit_chaos.environments.kinds.process.environment import ProcessEnvironment
 from meshkit_chaos.environments.kinds.process.member_specs import lab_folder
-from meshkit_chaos.environments.registry import environment_folder
+from meshkit_chaos.environments.persistent_registry import environment_folder
+from meshkit_chaos.execution.environment_per_run import build_sampler, compute_environment_class
 from meshkit_chaos.execution.external_metrics import build_grafana_annotator
-from meshkit_chaos.execution.run_targets import build_sampler, compute_environment_class
-from meshkit_chaos.journal.record import Record
 from meshkit_chaos.journal.record_reader import read_record
+from meshkit_chaos.journal.run_record import Record
 from meshkit_chaos.plan import Plan, capabilities_of, make_plan
 from meshkit_chaos.run.runner import RunRequest, run_once
 from meshkit_chaos.scenario.environment import EnvironmentDescription

@@ -16,13 +16,13 @@ from meshkit_chaos.journal import events as ev
 from meshkit_chaos.journal.sample_recorder import Recorder
 from meshkit_chaos.journal.sample_rows import TimedSamples
 from meshkit_chaos.journal.samples import Round
-from meshkit_chaos.measure.external_source import ExternalSource, FetchConfig
-from meshkit_chaos.measure.loopback_server import Handler, Request
+from meshkit_chaos.measure.loopback_http_server import Handler, Request
+from meshkit_chaos.measure.metrics_server_auth import ServerClient, SourceSecrets
+from meshkit_chaos.measure.metrics_server_interface import SourceApi
+from meshkit_chaos.measure.metrics_server_poller import ExternalSource, FetchConfig
+from meshkit_chaos.measure.metrics_server_requests import ServerSession
+from meshkit_chaos.measure.metrics_server_selectors import build_selectors
 from meshkit_chaos.measure.prometheus_api import PrometheusApi
-from meshkit_chaos.measure.server_access import ServerClient, SourceSecrets
-from meshkit_chaos.measure.server_selectors import build_selectors
-from meshkit_chaos.measure.server_session import ServerSession
-from meshkit_chaos.measure.source_api import SourceApi
 from meshkit_chaos.promql import make_labels, parse
 from meshkit_chaos.scenario.metric_sources import ExternalMetrics, ServerAccess
 from meshkit_chaos.slo import Duration

@@ -7,7 +7,7 @@ from scraped_past import MEMBERS, QUERIES, Past
 
 from meshkit_chaos.faults import Kill, Start
 from meshkit_chaos.journal import events as ev
-from meshkit_chaos.journal.record import Record
+from meshkit_chaos.journal.run_record import Record
 from meshkit_chaos.plan.plan_graph import Capabilities, InjectNode, Plan
 from meshkit_chaos.scenario.environment import EnvironmentDescription, MemberDescription
 from meshkit_chaos.scenario.model import BlastRadius, FaultStep, Rollback, Scenario, SteadyState, Target

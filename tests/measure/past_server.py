@@ -20,12 +20,12 @@ from metric_source import MS, SECOND, OurClock, Witness, door
 from scraped_past import MEMBERS, QUERIES, Past, Sample
 from virtual_time import VirtualLoop, run_virtually
 
-from meshkit_chaos.measure.external_source import ExternalSource, FetchConfig
-from meshkit_chaos.measure.loopback_server import Handler, HttpResponse, Request
+from meshkit_chaos.measure.loopback_http_server import Handler, HttpResponse, Request
+from meshkit_chaos.measure.metrics_server_interface import FetchResult, RawSeries, RequestFailure, ServerInfo, SourceWindow
+from meshkit_chaos.measure.metrics_server_poller import ExternalSource, FetchConfig
+from meshkit_chaos.measure.metrics_server_requests import ServerSession
+from meshkit_chaos.measure.metrics_server_selectors import build_selectors, required_history_ns
 from meshkit_chaos.measure.prometheus_api import PrometheusApi
-from meshkit_chaos.measure.server_selectors import build_selectors, required_history_ns
-from meshkit_chaos.measure.server_session import ServerSession
-from meshkit_chaos.measure.source_api import FetchResult, RawSeries, RequestFailure, ServerInfo, SourceWindow
 from meshkit_chaos.promql import label, parse
 from meshkit_chaos.scenario.metric_sources import ExternalMetrics, ServerAccess
 from meshkit_chaos.slo import Duration

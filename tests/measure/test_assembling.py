@@ -14,8 +14,8 @@ from hypothesis import strategies as st
 from meshkit_chaos.journal.sample_recorder import Recorder
 from meshkit_chaos.journal.sample_rows import TimedSamples
 from meshkit_chaos.journal.samples import Round
-from meshkit_chaos.measure.round_assembler import ClockMap, RoundAssembler, ScrapeSchedule
-from meshkit_chaos.measure.source_api import RawSeries
+from meshkit_chaos.measure.metrics_server_interface import RawSeries
+from meshkit_chaos.measure.scrape_round_assembler import ClockMap, RoundAssembler, ScrapeSchedule
 from meshkit_chaos.promql import NoData, evaluate, make_labels, parse, to_single_number
 from meshkit_chaos.promql.series import Labels
 from thoroughness import examples

@@ -11,12 +11,12 @@ from msgspec import structs
 from past_record import objectives_of, record_of
 from scraped_past import MEMBERS, MS, SECOND, past
 
-from meshkit_chaos.journal.record import Record
+from meshkit_chaos.journal.run_record import Record
 from meshkit_chaos.journal.sample_recorder import Recorder
 from meshkit_chaos.judge.indicator_series import series_of
 from meshkit_chaos.judge.stay_objectives import judge_stay
-from meshkit_chaos.measure.round_assembler import ClockMap, RoundAssembler, ScrapeSchedule
-from meshkit_chaos.measure.source_api import RawSeries
+from meshkit_chaos.measure.metrics_server_interface import RawSeries
+from meshkit_chaos.measure.scrape_round_assembler import ClockMap, RoundAssembler, ScrapeSchedule
 from meshkit_chaos.promql import make_labels
 from meshkit_chaos.slo import Band, Indicator, Ratio
 

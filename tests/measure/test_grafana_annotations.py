@@ -17,8 +17,8 @@ from meshkit_chaos.clock import ManualClock
 from meshkit_chaos.errors import CannotRun
 from meshkit_chaos.journal import events as ev
 from meshkit_chaos.measure.grafana_annotations import Annotator
-from meshkit_chaos.measure.loopback_server import HttpResponse
-from meshkit_chaos.measure.server_session import ServerSession
+from meshkit_chaos.measure.loopback_http_server import HttpResponse
+from meshkit_chaos.measure.metrics_server_requests import ServerSession
 from meshkit_chaos.plan import Capabilities, make_plan
 from meshkit_chaos.scenario.load import load_environment, load_scenarios
 

@@ -14,10 +14,10 @@ from metric_servers import free_port
 
 from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.journal import events as ev
-from meshkit_chaos.journal.record import Record, fault_windows
+from meshkit_chaos.journal.run_record import Record, fault_windows
 from meshkit_chaos.journal.store import JOURNAL
-from meshkit_chaos.judge.judge import judge
-from meshkit_chaos.measure.loopback_server import serve_on_loopback
+from meshkit_chaos.judge.run_evaluation import judge
+from meshkit_chaos.measure.loopback_http_server import serve_on_loopback
 
 pytestmark = [pytest.mark.slow, pytest.mark.lab, pytest.mark.timeout(180)]
 TOKEN = "glsa_for-this-test-only"

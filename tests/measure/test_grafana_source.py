@@ -15,9 +15,9 @@ from meshkit_chaos.clock import ManualClock
 from meshkit_chaos.journal import events as ev
 from meshkit_chaos.measure.grafana_api import GrafanaProxy, GrafanaQuery, create_grafana_api
 from meshkit_chaos.measure.grafana_frames import UnusableResponse, parse_frames
-from meshkit_chaos.measure.loopback_server import Handler, HttpResponse, Request
-from meshkit_chaos.measure.server_session import ServerSession
-from meshkit_chaos.measure.source_api import SourceWindow
+from meshkit_chaos.measure.loopback_http_server import Handler, HttpResponse, Request
+from meshkit_chaos.measure.metrics_server_interface import SourceWindow
+from meshkit_chaos.measure.metrics_server_requests import ServerSession
 from meshkit_chaos.scenario.metric_sources import GrafanaSettings
 
 TOKEN = "glsa_a-service-account"

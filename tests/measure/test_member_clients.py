@@ -10,10 +10,10 @@ import httpx2
 import pytest
 from certificates import made_certificates, server_side
 
-from meshkit_chaos.environments.checks import run_check
+from meshkit_chaos.environments.member_checks import run_check
 from meshkit_chaos.errors import CannotRun
-from meshkit_chaos.measure.loopback_server import HttpResponse, Request, serve_on_loopback
-from meshkit_chaos.measure.page_fetcher import MetricsPage, ScrapeFailure, create_scrape_client, fetch_page
+from meshkit_chaos.measure.loopback_http_server import HttpResponse, Request, serve_on_loopback
+from meshkit_chaos.measure.metrics_page_fetcher import MetricsPage, ScrapeFailure, create_scrape_client, fetch_page
 from meshkit_chaos.network.http_clients import member_client, require_usable_certificates
 from meshkit_chaos.scenario.load import load_environment
 from meshkit_chaos.scenario.metric_sources import TlsFiles

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from meshkit_chaos.journal.sample_recorder import Recorder
-from meshkit_chaos.measure.round_assembler import ClockMap, RoundAssembler, ScrapeSchedule
-from meshkit_chaos.measure.source_api import RawSeries
+from meshkit_chaos.measure.metrics_server_interface import RawSeries
+from meshkit_chaos.measure.scrape_round_assembler import ClockMap, RoundAssembler, ScrapeSchedule
 from meshkit_chaos.promql import evaluate, make_labels, parse, to_single_number
 
 SECOND = 10**9

@@ -18,13 +18,13 @@ from misbehaving_targets import closed_address
 from meshkit_chaos.clock import ManualClock, SystemClock
 from meshkit_chaos.errors import CannotRun
 from meshkit_chaos.journal import events as ev
-from meshkit_chaos.measure.loopback_server import Handler, HttpResponse, Request, serve_on_loopback
+from meshkit_chaos.measure.loopback_http_server import Handler, HttpResponse, Request, serve_on_loopback
+from meshkit_chaos.measure.metrics_server_auth import SourceSecrets, open_server_client
+from meshkit_chaos.measure.metrics_server_connection import ServerConnection
+from meshkit_chaos.measure.metrics_server_interface import FetchResult, RequestFailure, SourceWindow
+from meshkit_chaos.measure.metrics_server_requests import ServerSession
 from meshkit_chaos.measure.prometheus_api import PrometheusApi
 from meshkit_chaos.measure.sampler import Sampler
-from meshkit_chaos.measure.server_access import SourceSecrets, open_server_client
-from meshkit_chaos.measure.server_connection import ServerConnection
-from meshkit_chaos.measure.server_session import ServerSession
-from meshkit_chaos.measure.source_api import FetchResult, RequestFailure, SourceWindow
 from meshkit_chaos.network.http_clients import tls_context
 from meshkit_chaos.promql import make_labels
 from meshkit_chaos.scenario.metric_sources import BasicAuth, Flavour, SecretRef, ServerAccess, TlsFiles

@@ -20,11 +20,11 @@ from msgspec import structs
 from meshkit_chaos.clock import Clock, SystemClock
 from meshkit_chaos.environments.kinds.process.environment import ProcessEnvironment
 from meshkit_chaos.journal import events as ev
-from meshkit_chaos.journal.record import Record
+from meshkit_chaos.journal.run_record import Record
 from meshkit_chaos.journal.samples import Samples
 from meshkit_chaos.judge.indicator_series import sampling_interval, series_of, to_readings
-from meshkit_chaos.judge.judge import judge
 from meshkit_chaos.judge.recovery_time_estimator import unsampled_time
+from meshkit_chaos.judge.run_evaluation import judge
 from meshkit_chaos.measure.sampler import Sampler
 from meshkit_chaos.plan import Plan
 from meshkit_chaos.slo import Duration

@@ -8,9 +8,9 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from meshkit_chaos.measure.clock_offset import ClockOffset, ClockReading
-from meshkit_chaos.measure.round_assembler import ClockMap, RoundAssembler, ScrapeSchedule
-from meshkit_chaos.measure.server_selectors import build_selectors, health_selector, split_window
-from meshkit_chaos.measure.source_api import RawSeries, SourceWindow
+from meshkit_chaos.measure.metrics_server_interface import RawSeries, SourceWindow
+from meshkit_chaos.measure.metrics_server_selectors import build_selectors, health_selector, split_window
+from meshkit_chaos.measure.scrape_round_assembler import ClockMap, RoundAssembler, ScrapeSchedule
 from meshkit_chaos.promql import make_labels, parse
 from thoroughness import examples
 

@@ -17,8 +17,8 @@ from metric_source import Witness
 from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.journal import events as ev
 from meshkit_chaos.journal.sample_rows import TimedSamples
-from meshkit_chaos.measure.loopback_server import serve_on_loopback
-from meshkit_chaos.measure.server_connection import ServerConnection
+from meshkit_chaos.measure.loopback_http_server import serve_on_loopback
+from meshkit_chaos.measure.metrics_server_connection import ServerConnection
 from meshkit_chaos.promql import evaluate, parse, to_single_number
 from meshkit_chaos.scenario.metric_sources import ExternalMetrics, GrafanaSettings, SecretRef, ServerAccess
 from meshkit_chaos.slo import Duration

@@ -11,7 +11,7 @@ from metric_source import MS, SECOND, ScrapedMesh, external, watch
 from virtual_time import VirtualLoop
 
 from meshkit_chaos.journal import events as ev
-from meshkit_chaos.measure.loopback_server import HttpResponse, Request
+from meshkit_chaos.measure.loopback_http_server import HttpResponse, Request
 from meshkit_chaos.promql import NoData, evaluate, make_labels, parse, to_single_number
 from meshkit_chaos.slo import Duration
 

@@ -13,7 +13,7 @@ from past_record import record_of
 from past_server import remembering, watched
 from scraped_past import Past, past
 
-from meshkit_chaos.judge.judge import judge
+from meshkit_chaos.judge.run_evaluation import judge
 from meshkit_chaos.judge.verdict import Finding
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(300)]

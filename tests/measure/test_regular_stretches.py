@@ -9,9 +9,9 @@ import pytest
 
 from meshkit_chaos.journal.sample_recorder import Recorder
 from meshkit_chaos.journal.sample_rows import Table
-from meshkit_chaos.measure import round_assembler
-from meshkit_chaos.measure.round_assembler import ClockMap, RoundAssembler, ScrapeSchedule
-from meshkit_chaos.measure.source_api import RawSeries
+from meshkit_chaos.measure import scrape_round_assembler
+from meshkit_chaos.measure.metrics_server_interface import RawSeries
+from meshkit_chaos.measure.scrape_round_assembler import ClockMap, RoundAssembler, ScrapeSchedule
 from meshkit_chaos.promql.series import make_labels
 from thoroughness import examples
 
@@ -70,10 +70,10 @@ def recorded(seed: int) -> tuple[tuple, int]:
 def test_both_ways_give_the_same_record(monkeypatch: pytest.MonkeyPatch) -> None:
     """Bit for bit, whatever happens before, between and behind regular stretches."""
     seeds = range(examples(300))
-    monkeypatch.setattr(round_assembler, "_SLOTS_PER_BATCH", 100)
+    monkeypatch.setattr(scrape_round_assembler, "_SLOTS_PER_BATCH", 100)
     at_once = [recorded(seed) for seed in seeds]
-    monkeypatch.setattr(round_assembler, "_SLOTS_PER_BATCH", 10**9)
-    monkeypatch.setattr(round_assembler, "MIN_REGULAR_SCRAPES", 10**9)
+    monkeypatch.setattr(scrape_round_assembler, "_SLOTS_PER_BATCH", 10**9)
+    monkeypatch.setattr(scrape_round_assembler, "MIN_REGULAR_SCRAPES", 10**9)
     for seed, (record, _) in zip(seeds, at_once, strict=True):
         assert recorded(seed) == (record, 0), seed
     assert sum(tables for _, tables in at_once) > 3 * len(seeds)

@@ -18,7 +18,7 @@ from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.journal.sample_recorder import MemberSamples
 from meshkit_chaos.journal.samples import Round
 from meshkit_chaos.measure.exposition_parser import MetricFilter
-from meshkit_chaos.measure.page_fetcher import MetricsPage, ScrapeFailure, create_scrape_client, fetch_page
+from meshkit_chaos.measure.metrics_page_fetcher import MetricsPage, ScrapeFailure, create_scrape_client, fetch_page
 from meshkit_chaos.measure.scraper import Scraper
 from meshkit_chaos.measure.target_labels import add_target_labels, label_scraped_samples, up_labels
 from meshkit_chaos.promql.series import make_labels

@@ -14,8 +14,8 @@ from test_handovers_of_a_server import HELD, SERVER
 from meshkit_chaos.journal.sample_recorder import Recorder
 from meshkit_chaos.judge.indicator_series import series_of
 from meshkit_chaos.judge.objectives import judge_objective
-from meshkit_chaos.measure.round_assembler import ClockMap, RoundAssembler, ScrapeSchedule
-from meshkit_chaos.measure.source_api import RawSeries
+from meshkit_chaos.measure.metrics_server_interface import RawSeries
+from meshkit_chaos.measure.scrape_round_assembler import ClockMap, RoundAssembler, ScrapeSchedule
 from meshkit_chaos.promql import make_labels
 from meshkit_chaos.slo import Band, Duration, Indicator
 

@@ -7,16 +7,16 @@ import struct
 import pytest
 from native_files import elf, macho, pe, universal
 
-from meshkit_chaos.journal.binary_facts import BinaryFacts
-from meshkit_chaos.native import byte_signatures
-from meshkit_chaos.native.byte_source import CHUNK, MemorySource, scan_bytes
+from meshkit_chaos.journal.executable_info import BinaryFacts
+from meshkit_chaos.native import toolchain_signatures
+from meshkit_chaos.native.binary_file_reader import CHUNK, MemorySource, scan_bytes
 from meshkit_chaos.native.classify import classify
 from meshkit_chaos.native.verify import find_violations
 
 DOTNET = {"__managedcode": b"\xc3", "__modules": b"\0", ".hydrated": b"\0", ".dotnet_eh_table": b"\0"}
-GO_INFO = byte_signatures.GO + b"\x08\x02" + bytes(16) + b"\x08go1.27.3"
-BUNDLED = struct.pack("<Q", 4711) + byte_signatures.BUNDLE
-UNBUNDLED = bytes(8) + byte_signatures.BUNDLE
+GO_INFO = toolchain_signatures.GO + b"\x08\x02" + bytes(16) + b"\x08go1.27.3"
+BUNDLED = struct.pack("<Q", 4711) + toolchain_signatures.BUNDLE
+UNBUNDLED = bytes(8) + toolchain_signatures.BUNDLE
 
 
 def facts_of(data: bytes) -> BinaryFacts:
@@ -48,10 +48,10 @@ def test_native_code_is_known_by_who_made_it(data: bytes, toolchain: str, eviden
 @pytest.mark.parametrize(
     ("data", "binary_class", "reason"),
     [
-        (elf(body=byte_signatures.METADATA), "jit", "IL metadata (BSJB at byte"),
+        (elf(body=toolchain_signatures.METADATA), "jit", "IL metadata (BSJB at byte"),
         (elf(body=BUNDLED), "jit", "single-file bundle, which starts at byte 4711"),
         (elf(body=UNBUNDLED), "jit", "a .NET host (apphost): it loads a runtime and a .dll"),
-        (elf(body=byte_signatures.APP_PLACEHOLDER), "jit", "not bound to its .dll yet"),
+        (elf(body=toolchain_signatures.APP_PLACEHOLDER), "jit", "not bound to its .dll yet"),
         (elf(body=b"hostfxr_main"), "jit", "a host that loads the .NET runtime"),
         (elf(body=b"coreclr_initialize"), "jit", "the .NET runtime with its compiler"),
         (elf(body=b"JNI_CreateJavaVM"), "jit", "a Java virtual machine"),
@@ -98,7 +98,7 @@ def test_what_is_not_native_is_refused_with_the_reason(data: bytes, binary_class
 
 def test_a_mark_is_stronger_than_a_toolchain() -> None:
     """Code compiled ahead of time with IL metadata inside is refused all the same."""
-    facts = facts_of(elf(sections=DOTNET, body=byte_signatures.METADATA))
+    facts = facts_of(elf(sections=DOTNET, body=toolchain_signatures.METADATA))
     assert (facts.binary_class, facts.toolchain) == ("jit", "dotnet")
 
 
@@ -110,8 +110,8 @@ def test_four_letters_by_chance_are_no_metadata() -> None:
 def test_a_mark_across_two_chunks_is_found() -> None:
     """Where a file is read in pieces, a mark on the border is seen, at its true place."""
     place = CHUNK - 5
-    data = bytes(place) + byte_signatures.METADATA + bytes(100)
-    assert scan_bytes(MemorySource(data), byte_signatures.SIGNATURES).marks == {"metadata": place}
+    data = bytes(place) + toolchain_signatures.METADATA + bytes(100)
+    assert scan_bytes(MemorySource(data), toolchain_signatures.SIGNATURES).marks == {"metadata": place}
 
 
 @pytest.mark.parametrize(

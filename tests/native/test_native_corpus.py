@@ -13,8 +13,8 @@ from pathlib import Path
 
 import pytest
 
-from meshkit_chaos.journal.binary_facts import BinaryFacts
-from meshkit_chaos.native.byte_source import MemorySource
+from meshkit_chaos.journal.executable_info import BinaryFacts
+from meshkit_chaos.native.binary_file_reader import MemorySource
 from meshkit_chaos.native.classify import classify
 from meshkit_chaos.native.verify import find_violations, host_platform, verify
 

@@ -12,7 +12,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from native_files import BASE, elf, macho, pe, universal
 
-from meshkit_chaos.native.byte_source import MemorySource
+from meshkit_chaos.native.binary_file_reader import MemorySource
 from meshkit_chaos.native.classify import classify
 from thoroughness import examples, some
 

@@ -13,7 +13,7 @@ import pytest
 from native_files import elf
 
 from meshkit_chaos.errors import EnvironmentProblem
-from meshkit_chaos.journal.binary_facts import BinaryFacts
+from meshkit_chaos.journal.executable_info import BinaryFacts
 from meshkit_chaos.native.verified_copy import binary_copy_path, copy_and_verify, open_verified_copy
 from meshkit_chaos.native.verify import host_platform
 

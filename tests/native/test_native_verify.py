@@ -11,7 +11,7 @@ import pytest
 from native_files import elf, pe
 
 from meshkit_chaos.cli.app import run
-from meshkit_chaos.native import byte_signatures
+from meshkit_chaos.native import toolchain_signatures
 from meshkit_chaos.native.verify import NotReadable, host_platform, verify
 
 pytestmark = pytest.mark.skipif(host_platform() != "linux-x64", reason="needs Linux on x86-64: the programs are made for it")
@@ -60,7 +60,7 @@ def test_what_is_no_part_of_a_runtime_may_lie_beside(program: Path) -> None:
 
 def test_an_apphost_is_refused_with_and_without_its_libraries(program: Path) -> None:
     """A host of .NET is refused for what its own bytes are, and what lies beside it is named."""
-    program.write_bytes(elf(body=bytes(8) + byte_signatures.BUNDLE + b"hostfxr_main"))
+    program.write_bytes(elf(body=bytes(8) + toolchain_signatures.BUNDLE + b"hostfxr_main"))
     alone = verify(program)
     assert alone.binary_class == "jit"
     (program.parent / "mesh.dll").write_bytes(pe(assembly=True))

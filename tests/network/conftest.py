@@ -13,7 +13,7 @@ import pytest
 from traces import Traces
 
 from meshkit_chaos.environments.kinds.process.member_launcher import marker_variables as marks
-from meshkit_chaos.environments.processes import kill_all
+from meshkit_chaos.environments.marked_processes import kill_all
 from meshkit_chaos.errors import CannotRun
 from meshkit_chaos.faults import SWITCH, Unshape
 from meshkit_chaos.network.addresses import assign_addresses as addresses

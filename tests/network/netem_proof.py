@@ -16,7 +16,7 @@ import pytest
 from test_lab import counts, sent, shape
 
 from meshkit_chaos.environments.kinds.process.member_launcher import marker_variables
-from meshkit_chaos.environments.processes import kill_all
+from meshkit_chaos.environments.marked_processes import kill_all
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.faults import SWITCH, Unshape
 from meshkit_chaos.network.addresses import assign_addresses

@@ -14,7 +14,7 @@ from typing import Any
 
 import pytest
 
-from meshkit_chaos.environments.processes import read_process_stat
+from meshkit_chaos.environments.marked_processes import read_process_stat
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.faults import LinkPolicy, PacketCounts, Shape, Unshape
 from meshkit_chaos.network.isolated_network import IsolatedNetwork

@@ -17,7 +17,7 @@ from traces import Traces
 from virtual_runs import described
 
 from meshkit_chaos.clock import SystemClock, ulid
-from meshkit_chaos.environments import command_allowlist, processes
+from meshkit_chaos.environments import command_allowlist, marked_processes
 from meshkit_chaos.environments.kinds.process.environment import ProcessEnvironment
 from meshkit_chaos.environments.kinds.process.users import user_switch_unavailable_reason
 from meshkit_chaos.errors import EnvironmentProblem
@@ -153,7 +153,7 @@ def test_who_is_in_a_network_may_run_as_another_user(folder: Path, monkeypatch: 
     monkeypatch.setattr("tempfile.tempdir", None)  # the test's own folder is closed to others
 
     async def work(environment: ProcessEnvironment) -> dict[str, str]:
-        return {one.member: Path(f"/proc/{one.pid}").owner() for one in processes.find_marked(environment.marker)}  # noqa: ASYNC240  # it takes moments
+        return {one.member: Path(f"/proc/{one.pid}").owner() for one in marked_processes.find_marked(environment.marker)}  # noqa: ASYNC240  # it takes moments
 
     users = deployed(folder, work, text)
     assert (users["load"], users["node-1"]) == ("daemon", "root")

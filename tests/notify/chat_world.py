@@ -15,12 +15,12 @@ from served import Fault, Faulty, served
 from webhook_receiver import Receiver
 
 from meshkit_chaos.clock import ManualClock
-from meshkit_chaos.measure.loopback_server import Handler, HttpResponse, Request
-from meshkit_chaos.measure.server_access import SourceSecrets
+from meshkit_chaos.measure.loopback_http_server import Handler, HttpResponse, Request
+from meshkit_chaos.measure.metrics_server_auth import SourceSecrets
 from meshkit_chaos.notify.channels.alertmanager.sender import Alertmanager
 from meshkit_chaos.notify.channels.channel_settings import Channel
+from meshkit_chaos.notify.channels.connection_settings import ServerReach
 from meshkit_chaos.notify.channels.mail.sender import Email
-from meshkit_chaos.notify.channels.reach import ServerReach
 from meshkit_chaos.notify.channels.sender_context import SenderContext
 from meshkit_chaos.notify.channels.slack.sender import SlackBot
 from meshkit_chaos.notify.channels.slack_webhook.sender import SlackWebhook

@@ -14,12 +14,12 @@ import sys
 from pathlib import Path
 
 from meshkit_chaos.cli import app, notify_send
-from meshkit_chaos.history import locations
-from meshkit_chaos.measure.server_access import tls_context
+from meshkit_chaos.history import location_parser
+from meshkit_chaos.measure.metrics_server_auth import tls_context
 from meshkit_chaos.notify import outbox_claims, outbox_workers
 from meshkit_chaos.notify.channels.github import issue_tracker
 
-IMPORTED = (notify_send, outbox_claims, issue_tracker, outbox_workers, locations)
+IMPORTED = (notify_send, outbox_claims, issue_tracker, outbox_workers, location_parser)
 
 
 def main() -> None:

@@ -23,7 +23,7 @@ from typing import Literal
 
 from tracker_world import TOKEN
 
-from meshkit_chaos.measure.loopback_server import Handler, HttpResponse, Request
+from meshkit_chaos.measure.loopback_http_server import Handler, HttpResponse, Request
 
 When = Literal["begun", "arrived", "processed", "answered"]
 """After the process began; when a request arrived, and nothing is done; when it was processed, and nothing is answered; after

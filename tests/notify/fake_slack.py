@@ -14,7 +14,7 @@ from typing import Any
 
 from chat_contract import slack_problems, units, walk
 
-from meshkit_chaos.measure.loopback_server import HttpResponse, Request
+from meshkit_chaos.measure.loopback_http_server import HttpResponse, Request
 
 _POST = {
     "channel",

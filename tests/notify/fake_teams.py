@@ -12,7 +12,7 @@ from typing import Any
 
 from chat_contract import TEAMS_LIMIT, envelope_problems, walk, widened
 
-from meshkit_chaos.measure.loopback_server import HttpResponse, Request
+from meshkit_chaos.measure.loopback_http_server import HttpResponse, Request
 
 
 @dataclass(slots=True, kw_only=True)

@@ -19,7 +19,7 @@ from served import closed_address, served
 from test_chat_laws import EVIL
 
 from meshkit_chaos.clock import SystemClock
-from meshkit_chaos.measure.loopback_server import HttpResponse, Request
+from meshkit_chaos.measure.loopback_http_server import HttpResponse, Request
 from meshkit_chaos.notify.channels.alertmanager.sender import Alertmanager
 from meshkit_chaos.notify.delivery_types import Delivered, NotifyAction
 from meshkit_chaos.notify.sender_protocol import Sender

@@ -10,8 +10,8 @@ from notify_worlds import DAY, START, Shown, World, occasions, result, routes
 
 from meshkit_chaos.history.data_model import RunContext
 from meshkit_chaos.json_codec import decode, encode
-from meshkit_chaos.notify.cause_history import is_same_build
 from meshkit_chaos.notify.delivery_types import NotifyAction
+from meshkit_chaos.notify.recurring_failure_history import is_same_build
 
 NIGHTLY = "nightly: {trigger: nightly}"
 FAILS = Shown("leader-killed", "fail")

@@ -29,7 +29,7 @@ from msgspec import structs
 from served import Fault, certificates, closed_address, served
 from webhook_receiver import Receiver
 
-from meshkit_chaos.measure.loopback_server import HttpResponse
+from meshkit_chaos.measure.loopback_http_server import HttpResponse
 from meshkit_chaos.notify.delivery_types import (
     Delivered,
     Found,

@@ -18,7 +18,7 @@ from fake_jira import FakeJira
 from jsonschema import Draft4Validator
 from tracker_world import START, TOKEN, USER, World, action, github, jira
 
-from meshkit_chaos.measure.loopback_server import HttpResponse, Request
+from meshkit_chaos.measure.loopback_http_server import HttpResponse, Request
 from unpacking import untar
 
 ISSUES = "/repos/acme/mesh/issues"

@@ -6,7 +6,7 @@ import pytest
 from msgspec import structs
 from notify_worlds import DAY, SECOND, START, Shown, World, occasions, result, routes
 
-from meshkit_chaos.notify.failure_cause import Cause
+from meshkit_chaos.notify.failure_signature import Cause
 from meshkit_chaos.notify.invocation_decisions import decide_notifications, night_of
 from meshkit_chaos.notify.message_parts import build_repro_command
 from meshkit_chaos.notify.route_explanations import explain_routing

@@ -12,9 +12,9 @@ from hypothesis import strategies as st
 from notify_worlds import DAY, START, Shown, World, routes
 
 from meshkit_chaos.history.data_model import PastInvocation, PastScenario
-from meshkit_chaos.notify.cause_history import causes_of, clears_cause
 from meshkit_chaos.notify.delivery_types import NotifyAction
 from meshkit_chaos.notify.invocation_decisions import decide_notifications, night_of
+from meshkit_chaos.notify.recurring_failure_history import causes_of, clears_cause
 from thoroughness import examples
 
 LAW = settings(max_examples=examples(40), phases=(Phase.explicit, Phase.generate), print_blob=False)

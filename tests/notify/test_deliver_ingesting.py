@@ -11,8 +11,8 @@ from msgspec import structs
 from scripted_channel import action
 
 from meshkit_chaos.history.data_model import HistoryReader, PastInvocation, PastScenario, ResultQuery
-from meshkit_chaos.history.evidence_bundles import collect_evidence
-from meshkit_chaos.history.repository import evaluate_evidence
+from meshkit_chaos.history.evidence_archives import collect_evidence
+from meshkit_chaos.history.history_store import evaluate_evidence
 from meshkit_chaos.notify.delivery_types import Delivery, NotifyAction
 from meshkit_chaos.notify.outbox import Outbox, load_deliveries
 from meshkit_chaos.notify.result_ingestion import (

@@ -8,9 +8,9 @@ import pytest
 from served import Fault, Faulty, certificates, closed_address, served
 
 from meshkit_chaos.clock import ManualClock
-from meshkit_chaos.measure.loopback_server import HttpResponse, Request
-from meshkit_chaos.measure.server_access import SourceSecrets
-from meshkit_chaos.notify.channels.reach import ServerReach
+from meshkit_chaos.measure.loopback_http_server import HttpResponse, Request
+from meshkit_chaos.measure.metrics_server_auth import SourceSecrets
+from meshkit_chaos.notify.channels.connection_settings import ServerReach
 from meshkit_chaos.notify.delivery_types import MaybeDelivered, Rejected, RetryLater
 from meshkit_chaos.notify.http_client import ChannelHttpClient, HttpResult, Reply, host_of, open_http_client
 from meshkit_chaos.scenario.metric_sources import SecretRef, TlsFiles

@@ -16,8 +16,8 @@ from served import Fault, certificates, closed_address, served
 from tracker_world import DAY, START, TOKEN, World, action, github
 
 from meshkit_chaos.clock import ManualClock
-from meshkit_chaos.measure.loopback_server import HttpResponse, Request
-from meshkit_chaos.measure.server_access import SourceSecrets
+from meshkit_chaos.measure.loopback_http_server import HttpResponse, Request
+from meshkit_chaos.measure.metrics_server_auth import SourceSecrets
 from meshkit_chaos.notify.channels.github.issue_tracker import GitHubIssues
 from meshkit_chaos.notify.channels.sender_context import SenderContext
 from meshkit_chaos.notify.delivery_types import (

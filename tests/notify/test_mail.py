@@ -16,7 +16,7 @@ from mail_server import PASSWORD, USER, Mailbox, mail_server, raw_server, script
 from served import certificates, closed_address
 
 from meshkit_chaos.errors import CannotRun
-from meshkit_chaos.notify.channels.reach import ServerReach
+from meshkit_chaos.notify.channels.connection_settings import ServerReach
 from meshkit_chaos.notify.delivery_types import (
     Delivered,
     Delivery,

@@ -18,8 +18,8 @@ from served import Fault, Faulty, certificates, served
 
 from meshkit_chaos.clock import ManualClock
 from meshkit_chaos.errors import CannotRun
-from meshkit_chaos.measure.loopback_server import HttpResponse
-from meshkit_chaos.measure.server_access import SourceSecrets
+from meshkit_chaos.measure.loopback_http_server import HttpResponse
+from meshkit_chaos.measure.metrics_server_auth import SourceSecrets
 from meshkit_chaos.notify.channels.sender_context import SenderContext
 from meshkit_chaos.notify.delivery_types import Delivered, Rejected, RetryLater, SendOutcome
 from meshkit_chaos.notify.routes_loader import load_routing

@@ -36,11 +36,11 @@ from meshkit_chaos.campaign.invocation_log import read_invocation_log
 from meshkit_chaos.cli.app import run
 from meshkit_chaos.history.data_model import ResultQuery
 from meshkit_chaos.history.environment_leases import Leases
+from meshkit_chaos.history.history_store import History
 from meshkit_chaos.history.index_tables import metadata
 from meshkit_chaos.history.integrity_check import verify_history
 from meshkit_chaos.history.outage_retry import WAIT_VARIABLE
 from meshkit_chaos.history.project_history import open_history
-from meshkit_chaos.history.repository import History
 
 CLUSTERS = int(os.environ.get("MESHKIT_CHAOS_CLUSTERS", "12"))
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(max(600, 9 * CLUSTERS))]

@@ -17,7 +17,7 @@ from history_builder import evidence_of, written
 from served import Faulty, served
 from virtual_runs import document, scenario_text
 
-from meshkit_chaos.measure.loopback_server import HttpResponse, Request
+from meshkit_chaos.measure.loopback_http_server import HttpResponse, Request
 from meshkit_chaos.notify.route_matching import RoutedEvent, match_route
 from meshkit_chaos.notify.settings import Route
 

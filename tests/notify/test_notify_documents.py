@@ -15,10 +15,10 @@ from meshkit_chaos.config.yaml_nodes import parse_yaml
 from meshkit_chaos.notify.channels.alertmanager.sender import Alertmanager
 from meshkit_chaos.notify.channels.mail.sender import Email
 from meshkit_chaos.notify.channels.slack.sender import SlackBot
+from meshkit_chaos.notify.grouping_and_reminder_rules import NotifyRules
 from meshkit_chaos.notify.routes_loader import load_routing
 from meshkit_chaos.notify.routes_schema import notify_reference, notify_schema
-from meshkit_chaos.notify.rules import NotifyRules
-from meshkit_chaos.scenario.lint.label_names import ScenarioLabels
+from meshkit_chaos.scenario.lint.similar_names import ScenarioLabels
 
 HERE = Path(__file__).parent
 ROOT = HERE.parents[1]

@@ -8,7 +8,7 @@ import pytest
 
 from meshkit_chaos.clock import ManualClock
 from meshkit_chaos.errors import CannotRun
-from meshkit_chaos.measure.server_access import SourceSecrets
+from meshkit_chaos.measure.metrics_server_auth import SourceSecrets
 from meshkit_chaos.notify.channels.channel_settings import Channel
 from meshkit_chaos.notify.channels.github.issue_tracker import GitHubTracker
 from meshkit_chaos.notify.channels.sender_context import SenderContext

@@ -12,11 +12,11 @@ from served import Faulty, certificates, closed_address, served
 
 from meshkit_chaos.clock import ManualClock
 from meshkit_chaos.errors import CannotRun
-from meshkit_chaos.measure.loopback_server import HttpResponse, Request
-from meshkit_chaos.measure.server_access import SourceSecrets, open_server_client
-from meshkit_chaos.measure.server_session import ServerSession as MetricExchange
-from meshkit_chaos.measure.source_api import RequestFailure
-from meshkit_chaos.notify.channels.reach import ServerReach
+from meshkit_chaos.measure.loopback_http_server import HttpResponse, Request
+from meshkit_chaos.measure.metrics_server_auth import SourceSecrets, open_server_client
+from meshkit_chaos.measure.metrics_server_interface import RequestFailure
+from meshkit_chaos.measure.metrics_server_requests import ServerSession as MetricExchange
+from meshkit_chaos.notify.channels.connection_settings import ServerReach
 from meshkit_chaos.notify.delivery_types import MaybeDelivered, Rejected, RetryLater
 from meshkit_chaos.notify.http_client import HttpResult, Reply, open_http_client
 from meshkit_chaos.scenario.metric_sources import ServerAccess, TlsFiles

@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 from gate_worlds import SECOND, decided, history, one_run, result
 
-from meshkit_chaos.notify.cause_history import causes_of
 from meshkit_chaos.notify.message_parts import describe_failure
+from meshkit_chaos.notify.recurring_failure_history import causes_of
 
 
 @pytest.mark.parametrize("seconds", [(9, 6), (6, 9), (6, 9, 7)])

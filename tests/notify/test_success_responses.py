@@ -12,7 +12,7 @@ from fake_github import FakeGitHub
 from served import Fault
 from tracker_world import TOKEN, World, github, jira
 
-from meshkit_chaos.measure.loopback_server import HttpResponse
+from meshkit_chaos.measure.loopback_http_server import HttpResponse
 from meshkit_chaos.notify.delivery_types import (
     Delivered,
     LookupFailed,

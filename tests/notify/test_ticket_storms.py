@@ -14,7 +14,7 @@ from fake_github import FakeGitHub
 from served import Fault
 from tracker_world import World, action, github, jira
 
-from meshkit_chaos.measure.loopback_server import HttpResponse
+from meshkit_chaos.measure.loopback_http_server import HttpResponse
 from meshkit_chaos.notify.channels.jira.atlassian_document import to_plain_text
 from meshkit_chaos.notify.delivery_types import (
     Delivered,

@@ -15,7 +15,7 @@ from history_builder import opened as history
 from scripted_channel import MINUTE, World
 from served import Fault, closed_address
 
-from meshkit_chaos.measure.loopback_server import HttpResponse
+from meshkit_chaos.measure.loopback_http_server import HttpResponse
 from meshkit_chaos.notify.outbox import Outbox, enqueue
 from meshkit_chaos.notify.outbox_claims import Wait
 from meshkit_chaos.notify.outbox_workers import ChannelWorker, RecordingObserver, WorkerOptions

@@ -15,7 +15,7 @@ from fake_forge import azure_api, azure_approval
 from fake_github import FakeGitHub
 from served import served
 
-from meshkit_chaos.campaign.results import read_results
+from meshkit_chaos.campaign.result_loader import read_results
 from meshkit_chaos.dashboard.shared.paths import run_page
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(1500)]

@@ -13,7 +13,7 @@ from act_runner import ROOT
 from github_steps import cancel, start, step_of
 from lab_runs import Corner, wait_for
 
-from meshkit_chaos.campaign.results import read_results
+from meshkit_chaos.campaign.result_loader import read_results
 from meshkit_chaos.journal import events as ev
 from meshkit_chaos.journal.store import parse_lines
 from stopping import stop_command

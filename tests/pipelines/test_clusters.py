@@ -13,7 +13,7 @@ from github_jobs import read
 from github_steps import start, step_of
 from shipped import CLUSTERS, users_files
 
-from meshkit_chaos.campaign.results import read_results
+from meshkit_chaos.campaign.result_loader import read_results
 from meshkit_chaos.cli.app import run
 
 MATRIX = """version: 1

@@ -14,7 +14,7 @@ from fake_forge import forge_api
 from fake_github import FakeGitHub
 from served import served
 
-from meshkit_chaos.campaign.results import read_results
+from meshkit_chaos.campaign.result_loader import read_results
 from meshkit_chaos.cli.app import run
 from meshkit_chaos.pipelines.action_pins import PINS
 

@@ -11,7 +11,7 @@ import pytest
 from github_steps import called_here, step_of
 from shipped import ROOT, parsed
 
-from meshkit_chaos.campaign.results import read_results
+from meshkit_chaos.campaign.result_loader import read_results
 from meshkit_chaos.cli.app import run
 from meshkit_chaos.plan import seed_of_night, seeded_injection_offset
 from meshkit_chaos.slo import Duration

@@ -9,7 +9,7 @@ import pytest
 from github_steps import called_here, step_of
 from shipped import ROOT, parsed
 
-from meshkit_chaos.campaign.results import read_results
+from meshkit_chaos.campaign.result_loader import read_results
 from meshkit_chaos.cli.app import run
 
 STARTER = ROOT / "src/meshkit_chaos/starter"

@@ -21,7 +21,7 @@ from fake_slack import FakeSlack
 from served import served
 from shipped import parsed
 
-from meshkit_chaos.campaign.results import read_results
+from meshkit_chaos.campaign.result_loader import read_results
 from meshkit_chaos.cli.app import run
 from meshkit_chaos.dashboard.shared.paths import run_page
 

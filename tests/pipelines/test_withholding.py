@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 from history_builder import evidence_of, written
 
-from meshkit_chaos.campaign.results import read_results
+from meshkit_chaos.campaign.result_loader import read_results
 from meshkit_chaos.cli.app import run
 
 VALUE = "plain-but-secret"

@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 
 from meshkit_chaos.journal.samples import Samples
 from meshkit_chaos.promql import EvaluationSettings, Evaluator, make_labels, parse
-from meshkit_chaos.promql.change_cache import ChangeCache
+from meshkit_chaos.promql.result_cache import ChangeCache
 from meshkit_chaos.promql.series import STALE, Series
 
 SAMPLES = st.dictionaries(st.integers(0, 12), st.sampled_from([1.0, 1.0, 0.0, -0.0, math.nan, STALE]))

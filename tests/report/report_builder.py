@@ -10,7 +10,7 @@ from msgspec import structs
 
 from meshkit_chaos.faults import Kill, MemberState, Start
 from meshkit_chaos.journal import events as ev
-from meshkit_chaos.journal.record import Record
+from meshkit_chaos.journal.run_record import Record
 from meshkit_chaos.judge.verdict import Finding, InvocationVerdict, Measurement, Repetition, Share, Verdict
 from meshkit_chaos.plan.plan_graph import Capabilities, HoldNode, InjectNode, Plan, RevertNode
 from meshkit_chaos.report.report_data import InvocationReport, Plot, RunReport

@@ -5,7 +5,7 @@ from __future__ import annotations
 from hypothesis import given
 from hypothesis import strategies as st
 
-from meshkit_chaos.journal.record import FaultWindow
+from meshkit_chaos.journal.run_record import FaultWindow
 from meshkit_chaos.report.chart_axes import TimeAxis
 from meshkit_chaos.report.indicator_plot import PlotMark
 from meshkit_chaos.report.zoom_ranges import find_zoom_ranges

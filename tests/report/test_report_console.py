@@ -16,7 +16,7 @@ from rich.console import Console
 
 from meshkit_chaos.journal import events as ev
 from meshkit_chaos.json_codec import decode, encode
-from meshkit_chaos.judge.shortage_exemption import MACHINE_RESOURCES_ID
+from meshkit_chaos.judge.host_overload_exemption import MACHINE_RESOURCES_ID
 from meshkit_chaos.judge.verdict import Finding, InvocationVerdict
 from meshkit_chaos.report import event_descriptions
 from meshkit_chaos.report.console import ProgressFormatter, format_verdict_table

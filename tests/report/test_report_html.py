@@ -16,7 +16,7 @@ from msgspec import structs
 from report_strategies import HOSTILE, invocations
 
 from meshkit_chaos.journal import events as ev
-from meshkit_chaos.journal.record import Record
+from meshkit_chaos.journal.run_record import Record
 from meshkit_chaos.judge.verdict import InvocationVerdict
 from meshkit_chaos.report import html_report as html_module
 from meshkit_chaos.report.html_report import render_html_report

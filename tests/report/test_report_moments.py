@@ -7,7 +7,7 @@ import re
 from msgspec import structs
 from staged_strikes import strike
 
-from meshkit_chaos.judge.offset_coverage import summarize_injections
+from meshkit_chaos.judge.injection_offset_coverage import summarize_injections
 from meshkit_chaos.judge.verdict import Verdict
 from meshkit_chaos.report.injection_offset_plot import plot_injection_offsets
 

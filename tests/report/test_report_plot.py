@@ -12,7 +12,7 @@ import report_builder as build
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from meshkit_chaos.journal.record import fault_windows, phase_spans
+from meshkit_chaos.journal.run_record import fault_windows, phase_spans
 from meshkit_chaos.report.chart_axes import TimeAxis, fit_value_axis, nice_step, nice_ticks
 from meshkit_chaos.report.indicator_plot import PlotMark, describe_plot, draw_indicator
 from meshkit_chaos.report.plot_downsampling import (

@@ -15,7 +15,7 @@ from meshkit_chaos.report.scenario_test_results import (
     results_to_json,
     results_to_junit,
 )
-from meshkit_chaos.scenario.simulated_world import ExpectedResult, ScenarioTest, World
+from meshkit_chaos.scenario.scenario_test_model import ExpectedResult, ScenarioTest, World
 
 VERDICT = Verdict(run="r", scenario="s", title="t", verdict="pass", outcome="completed", environment="clean", findings=())
 

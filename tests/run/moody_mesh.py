@@ -17,10 +17,10 @@ from virtual_runs import RUN, Ran, Staged, plan_of
 from meshkit_chaos.environments.kinds.simulated.environment import SimulatedEnvironment
 from meshkit_chaos.environments.virtual_time import VirtualClock, VirtualTimeLoop, run_in_virtual_time
 from meshkit_chaos.errors import EnvironmentProblem
-from meshkit_chaos.execution.run_targets import build_sampler
+from meshkit_chaos.execution.environment_per_run import build_sampler
 from meshkit_chaos.faults import Kill, LeverCall, LeverName, MemberState, Start, lever_name
 from meshkit_chaos.journal.record_reader import read_record
-from meshkit_chaos.judge.judge import judge
+from meshkit_chaos.judge.run_evaluation import judge
 from meshkit_chaos.plan import Plan
 from meshkit_chaos.run.runner import RunRequest, run_once
 from meshkit_chaos.slo import Duration

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 from virtual_runs import ENVIRONMENT, Ran, Staged, described, document, run_virtual, scenario_text
 
-from meshkit_chaos.environments.static_rejections import find_static_rejections
+from meshkit_chaos.environments.static_feasibility import find_static_rejections
 from meshkit_chaos.faults import Impose, Lift
 from meshkit_chaos.journal import events as ev
 from meshkit_chaos.report.event_descriptions import describe_event

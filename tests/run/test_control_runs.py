@@ -11,9 +11,9 @@ import pytest
 from msgspec import structs
 from virtual_runs import Staged, document, invoke, plan_of, scenario_text
 
-from meshkit_chaos.campaign.results import read_results
+from meshkit_chaos.campaign.result_loader import read_results
 from meshkit_chaos.cli.app import run
-from meshkit_chaos.history.evidence_bundles import collect_evidence
+from meshkit_chaos.history.evidence_archives import collect_evidence
 from meshkit_chaos.history.result_conversion import to_history_values
 from meshkit_chaos.judge.exit_code import exit_code
 from meshkit_chaos.judge.invocation_verdict import build_invocation_verdict

@@ -10,8 +10,8 @@ from virtual_runs import scenario_text
 
 from meshkit_chaos.cli import app
 from meshkit_chaos.journal import events as ev
-from meshkit_chaos.journal.record import Record
 from meshkit_chaos.journal.record_reader import read_record
+from meshkit_chaos.journal.run_record import Record
 
 PROMISED_NS = 250 * 10**6
 SLACK = 3

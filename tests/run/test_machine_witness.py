@@ -10,7 +10,7 @@ from virtual_runs import Ran, Staged, document, run_virtual, scenario_text
 
 from fake_machine import IDLE, FakeMachine, Load
 from meshkit_chaos.journal import events as ev
-from meshkit_chaos.judge.shortage_exemption import MACHINE_RESOURCES_ID
+from meshkit_chaos.judge.host_overload_exemption import MACHINE_RESOURCES_ID
 from meshkit_chaos.report.host_load_plots import machine_plots
 from meshkit_chaos.report.report_data import build_run_report
 from meshkit_chaos.report.run_charts import build_time_axis, draw_run_charts

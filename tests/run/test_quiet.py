@@ -10,7 +10,7 @@ import httpx2
 import pytest
 from virtual_runs import Staged, document, invoke, run_virtual, scenario_text
 
-from meshkit_chaos.campaign.results import read_results
+from meshkit_chaos.campaign.result_loader import read_results
 from meshkit_chaos.journal import events as ev
 from meshkit_chaos.report.console import format_verdict_table
 from meshkit_chaos.scenario.load import load_scenarios

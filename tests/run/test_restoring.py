@@ -11,7 +11,7 @@ from virtual_runs import document, plan_of, scenario_text
 from meshkit_chaos.environments.virtual_time import VirtualClock, VirtualTimeLoop, run_in_virtual_time
 from meshkit_chaos.faults import Kill, LeverCall, LeverName, Pause
 from meshkit_chaos.journal import events as ev
-from meshkit_chaos.journal.record import Record
+from meshkit_chaos.journal.run_record import Record
 from meshkit_chaos.run.member_restoration import MemberRestorer
 
 KILL = document(scenario_text(steps="[{fault: kill, id: hit, target: {names: [node-2]}, hold: 3s}]"))

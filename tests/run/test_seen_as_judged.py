@@ -10,7 +10,7 @@ import pytest
 from virtual_runs import INDICATORS, SCENARIO, Ran, Staged, document, run_virtual, scenario_text
 
 from meshkit_chaos.journal import events as ev
-from meshkit_chaos.journal.record import Record
+from meshkit_chaos.journal.run_record import Record
 
 COUNTED = f"{INDICATORS.rstrip()}\n  errors: {{promql: mesh_errors_total, kind: event}}\n"
 KILL = "{fault: kill, id: it, target: {role: leader}, hold: 2s"

@@ -14,8 +14,8 @@ from meshkit_chaos.environments.kinds.simulated.environment import Misbehaviour
 from meshkit_chaos.faults import LeverName
 from meshkit_chaos.faults.member_conditions import NOT_MEASURED
 from meshkit_chaos.journal import events as ev
-from meshkit_chaos.judge.judge import judge
-from meshkit_chaos.judge.resource_shortages import find_shortages
+from meshkit_chaos.judge.host_resource_shortages import find_shortages
+from meshkit_chaos.judge.run_evaluation import judge
 
 WRITES = """
 version: 1

@@ -15,7 +15,7 @@ from virtual_runs import ENVIRONMENT, RUN, Ran, Staged, described, document, pla
 from meshkit_chaos.environments.kinds.simulated.environment import SimulatedEnvironment
 from meshkit_chaos.environments.virtual_time import VirtualClock, VirtualTimeLoop, run_in_virtual_time
 from meshkit_chaos.errors import JournalUnwritable
-from meshkit_chaos.execution.run_targets import build_sampler
+from meshkit_chaos.execution.environment_per_run import build_sampler
 from meshkit_chaos.faults import MemberState
 from meshkit_chaos.journal import events as ev
 from meshkit_chaos.journal.store import Journal, read_journal

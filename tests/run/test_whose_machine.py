@@ -8,7 +8,7 @@ from virtual_runs import described
 
 from meshkit_chaos.clock import ManualClock
 from meshkit_chaos.environments.kinds.simulated.environment import SimulatedEnvironment
-from meshkit_chaos.execution.run_targets import MACHINE_VARIABLE, build_machine_monitor
+from meshkit_chaos.execution.environment_per_run import MACHINE_VARIABLE, build_machine_monitor
 
 
 @pytest.mark.parametrize(

@@ -15,19 +15,19 @@ from pathlib import Path
 
 import httpx2
 
-from meshkit_chaos.campaign.campaign import Campaign, run_campaign
-from meshkit_chaos.campaign.campaign import RunRequest as RunOf
+from meshkit_chaos.campaign.scenario_loop import Campaign, run_campaign
+from meshkit_chaos.campaign.scenario_loop import RunRequest as RunOf
 from meshkit_chaos.cli.verdict_output import print_verdict
 from meshkit_chaos.clock import Clock, ManualClock
 from meshkit_chaos.environments.kinds.simulated.environment import Misbehaviour, SimulatedEnvironment
 from meshkit_chaos.environments.virtual_time import VirtualClock, VirtualTimeLoop, run_in_virtual_time
+from meshkit_chaos.execution.environment_per_run import build_sampler
 from meshkit_chaos.execution.reports import report_results
-from meshkit_chaos.execution.run_targets import build_sampler
 from meshkit_chaos.faults import LeverName
 from meshkit_chaos.journal import events as ev
-from meshkit_chaos.journal.record import Record
 from meshkit_chaos.journal.record_reader import read_record
-from meshkit_chaos.judge.judge import judge
+from meshkit_chaos.journal.run_record import Record
+from meshkit_chaos.judge.run_evaluation import judge
 from meshkit_chaos.judge.verdict import Verdict
 from meshkit_chaos.measure.machine_load import MachineSource
 from meshkit_chaos.plan import Plan, capabilities_of, make_plan

@@ -15,7 +15,7 @@ from test_scenario_documents import lab, load
 from meshkit_chaos.errors import Problem
 from meshkit_chaos.gate.policy_loader import load_overrides, load_policy
 from meshkit_chaos.notify.routes_loader import load_routing
-from meshkit_chaos.scenario.lint.label_names import ScenarioLabels
+from meshkit_chaos.scenario.lint.similar_names import ScenarioLabels
 
 TESTS: Final = Path(__file__).parents[1]
 MOST_STEPS: Final = 20

@@ -11,13 +11,13 @@ import pytest
 from golden_files import check_golden
 from meshkit_chaos.config.lint_rules import RULES
 from meshkit_chaos.config.problem_formatting import render_problems
-from meshkit_chaos.environments.static_rejections import find_static_rejections
+from meshkit_chaos.environments.static_feasibility import find_static_rejections
 from meshkit_chaos.json_codec import decode, encode
 from meshkit_chaos.measure.exposition_parser import MetricFilter, parse_page
 from meshkit_chaos.scenario.environment import EnvironmentDescription
 from meshkit_chaos.scenario.lint.exported_metrics import ExportedSeries
 from meshkit_chaos.scenario.load import LoadResult, load_environment, load_scenarios
-from meshkit_chaos.scenario.load_tests import load_tests
+from meshkit_chaos.scenario.test_file_loader import load_tests
 
 HERE = Path(__file__).parent
 DEMO = HERE.parents[1] / "src" / "meshkit_chaos" / "demo"

@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 
 from meshkit_chaos.config.problem_formatting import github_annotations, render_problems
 from meshkit_chaos.scenario.load import LoadResult, load_environment, load_scenarios
-from meshkit_chaos.scenario.load_tests import load_tests
+from meshkit_chaos.scenario.test_file_loader import load_tests
 from thoroughness import examples
 
 HERE = Path(__file__).parent

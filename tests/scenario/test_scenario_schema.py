@@ -12,9 +12,9 @@ from jsonschema import Draft7Validator
 from meshkit_chaos.config.lint_rules import RULES
 from meshkit_chaos.config.yaml_nodes import parse_yaml
 from meshkit_chaos.scenario.load import LoadResult, load_environment, load_scenarios
-from meshkit_chaos.scenario.load_tests import load_tests
 from meshkit_chaos.scenario.reference_pages import grammar_reference, rules_reference
 from meshkit_chaos.scenario.schema import DocumentKind, json_schema
+from meshkit_chaos.scenario.test_file_loader import load_tests
 
 HERE = Path(__file__).parent
 ROOT = HERE.parents[1]

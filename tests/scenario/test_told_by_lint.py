@@ -7,8 +7,8 @@ import re
 
 import pytest
 
-from meshkit_chaos.environments import static_rejections as of_runs
-from meshkit_chaos.environments.static_rejections import find_static_rejections
+from meshkit_chaos.environments import static_feasibility as of_runs
+from meshkit_chaos.environments.static_feasibility import find_static_rejections
 from meshkit_chaos.errors import CannotRun
 from meshkit_chaos.plan import capabilities_of, make_plan
 from meshkit_chaos.plan import feasibility as of_plans

@@ -15,7 +15,7 @@ from typing import Literal
 
 from meshkit_chaos.faults import Kill, Start
 from meshkit_chaos.journal import events as ev
-from meshkit_chaos.journal.record import Record
+from meshkit_chaos.journal.run_record import Record
 from meshkit_chaos.journal.sample_recorder import Recorder, Sample
 from meshkit_chaos.journal.samples import Round, Samples
 from meshkit_chaos.plan.plan_graph import Capabilities, InjectNode, Plan

@@ -15,9 +15,9 @@ from whole_runs import Simulated
 
 from meshkit_chaos.faults import CATALOGUE, Kill, Pause, Shape, Stop
 from meshkit_chaos.journal import events as ev
-from meshkit_chaos.journal.record import outstanding_faults
+from meshkit_chaos.journal.run_record import outstanding_faults
 from meshkit_chaos.json_codec import encode_pretty
-from meshkit_chaos.judge.judge import judge
+from meshkit_chaos.judge.run_evaluation import judge
 from meshkit_chaos.plan import InjectNode
 
 SECOND = 10**9

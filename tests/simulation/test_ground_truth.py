@@ -7,9 +7,9 @@ from collections import Counter
 import pytest
 from known_outages import Known, known
 
-from meshkit_chaos.journal.record import fault_windows
-from meshkit_chaos.judge.judge import judge
+from meshkit_chaos.journal.run_record import fault_windows
 from meshkit_chaos.judge.recovery_objectives import judge_recovery_time
+from meshkit_chaos.judge.run_evaluation import judge
 from meshkit_chaos.judge.verdict import Finding, Measurement
 from thoroughness import examples
 

@@ -16,11 +16,11 @@ from worlds import World
 
 from meshkit_chaos.environments.virtual_time import VirtualClock, VirtualTimeLoop
 from meshkit_chaos.errors import JournalUnwritable
-from meshkit_chaos.execution.run_targets import build_sampler
+from meshkit_chaos.execution.environment_per_run import build_sampler
 from meshkit_chaos.journal import events as ev
-from meshkit_chaos.journal.record import Record
 from meshkit_chaos.journal.record_reader import read_record
-from meshkit_chaos.judge.judge import judge
+from meshkit_chaos.journal.run_record import Record
+from meshkit_chaos.judge.run_evaluation import judge
 from meshkit_chaos.judge.verdict import Verdict
 from meshkit_chaos.plan import Plan, capabilities_of, make_plan
 from meshkit_chaos.run.engine import Engine

@@ -32,9 +32,9 @@ from virtual_runs import (
 
 from meshkit_chaos.faults import Kill, LeverName, Start
 from meshkit_chaos.journal import events as ev
-from meshkit_chaos.journal.record import Record
 from meshkit_chaos.journal.record_reader import read_record
-from meshkit_chaos.judge.judge import judge
+from meshkit_chaos.journal.run_record import Record
+from meshkit_chaos.judge.run_evaluation import judge
 
 TOUCHES = (ev.FaultIntended, ev.FaultInjected, ev.RevertIntended, ev.RollbackStarted)
 METRICS = "/metrics"

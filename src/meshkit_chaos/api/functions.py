@@ -10,7 +10,7 @@ from pathlib import Path
 from meshkit_chaos.api.jobs import hold_environment, run_job
 from meshkit_chaos.api.results import Environment, GateDecision, Result, ScenarioInfo, to_gate_decision, to_result
 from meshkit_chaos.api.worker import Worker
-from meshkit_chaos.campaign.results import read_results
+from meshkit_chaos.campaign.result_loader import read_results
 from meshkit_chaos.errors import UsageError
 from meshkit_chaos.execution.invocation import MAX_REPEAT, MAX_SEED, RunOptions, TargetOptions, choose_seed
 from meshkit_chaos.execution.reports import ReportedResults

@@ -8,12 +8,12 @@ from pathlib import Path
 from meshkit_chaos.api.results import Environment, to_result
 from meshkit_chaos.api.worker import Caller
 from meshkit_chaos.clock import SystemClock, ulid
-from meshkit_chaos.environments.registry import environment_folder
-from meshkit_chaos.environments.state import STATE
+from meshkit_chaos.environments.persistent_registry import environment_folder
+from meshkit_chaos.environments.state_directory import STATE
 from meshkit_chaos.environments.syscalls import die_with_parent
 from meshkit_chaos.execution.invocation import ZERO_DURATION, RunOptions, TargetOptions, run_scenarios
+from meshkit_chaos.execution.persistent_environment_runs import attach_environment, retry_while_busy
 from meshkit_chaos.execution.persistent_environments import deploy_persistent, stop_persistent
-from meshkit_chaos.execution.persistent_run_target import attach_environment, retry_while_busy
 from meshkit_chaos.input_files import load_environment_file
 from meshkit_chaos.run.signals import latch_signals
 from meshkit_chaos.scenario.kinds.registry import is_deployed

@@ -10,7 +10,7 @@ import httpx2
 from meshkit_chaos.errors import UsageError
 from meshkit_chaos.input_files import load_environment_file
 from meshkit_chaos.measure.exposition_parser import MAX_PAGE_BYTES, MetricFilter, parse_page
-from meshkit_chaos.measure.page_fetcher import MetricsPage, ScrapeFailure, create_scrape_client, fetch_page
+from meshkit_chaos.measure.metrics_page_fetcher import MetricsPage, ScrapeFailure, create_scrape_client, fetch_page
 from meshkit_chaos.scenario.environment import EnvironmentDescription
 from meshkit_chaos.scenario.lint.exported_metrics import ExportedSeries
 from meshkit_chaos.slo import Duration
@@ -74,8 +74,8 @@ def fetch_member_metrics(environment: str) -> ExportedSeries:
 def _find_metrics_urls(environment: str) -> dict[str, str]:
     """Return each member's metrics URL, for an environment id or file. Raises UsageError if the members are not running."""
     from meshkit_chaos.environments.kinds.driver import load_driver  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.environments.registry import environment_folder, list_environment_ids  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.environments.state import load_state  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.environments.persistent_registry import environment_folder, list_environment_ids  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.environments.state_directory import load_state  # noqa: PLC0415  # start-up time
 
     if not Path(environment).exists() and environment in list_environment_ids():
         state = load_state(environment_folder(environment))
@@ -91,8 +91,8 @@ def _find_metrics_urls(environment: str) -> dict[str, str]:
 def _find_isolated_state_dir(environment: str) -> Path | None:
     """Return a running environment's state directory if this machine cannot reach its members directly, or else None."""
     from meshkit_chaos.environments.kinds.driver import load_driver  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.environments.registry import environment_folder, list_environment_ids  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.environments.state import load_state  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.environments.persistent_registry import environment_folder, list_environment_ids  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.environments.state_directory import load_state  # noqa: PLC0415  # start-up time
 
     if Path(environment).exists() or environment not in list_environment_ids():
         return None

@@ -37,7 +37,7 @@ def lint_files(
     problems: list[Problem] = []
     sources: dict[str, bytes] = {}
     exported = _load_exported_metrics(exposition, live, environment if target else None)
-    from meshkit_chaos.environments.static_rejections import find_static_rejections  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.environments.static_feasibility import find_static_rejections  # noqa: PLC0415  # start-up time
 
     context = _LintContext(
         environment_file=_resolve_environment_file(environment), exported=exported, check_plan=find_static_rejections
@@ -83,8 +83,8 @@ def _resolve_environment_file(environment: str | None) -> Path | None:
     """Return the path of an environment's file, given that path or the id of a running environment."""
     if environment is None or Path(environment).exists():
         return Path(environment) if environment else None
-    from meshkit_chaos.environments.registry import environment_folder, list_environment_ids  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.environments.state import load_state  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.environments.persistent_registry import environment_folder, list_environment_ids  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.environments.state_directory import load_state  # noqa: PLC0415  # start-up time
 
     state = load_state(environment_folder(environment)) if environment in list_environment_ids() else None
     return Path(state.description.path) if state is not None else Path(environment)
@@ -202,7 +202,7 @@ def _lint_scenarios(
 
 def _lint_tests(file: Path, data: bytes, context: _LintContext, sources: dict[str, bytes]) -> tuple[Problem, ...]:
     """Return the problems of a test file, and of the scenario and environment files that it refers to."""
-    from meshkit_chaos.scenario.load_tests import load_tests  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.scenario.test_file_loader import load_tests  # noqa: PLC0415  # start-up time
 
     standalone = load_tests(data, path=str(file))
     if standalone.value is None:

@@ -8,7 +8,7 @@ import tempfile
 from pathlib import Path
 from typing import Any
 
-from meshkit_chaos.campaign.proposed_tests import ProposedTests
+from meshkit_chaos.campaign.generated_scenario_tests import ProposedTests
 from meshkit_chaos.errors import UsageError
 from meshkit_chaos.execution.scenario_tests import load_test_file
 from meshkit_chaos.input_files import build_document_error, load_environment_file, load_scenarios_and_environment, read_document
@@ -52,7 +52,7 @@ def append_scenario(sketch: ScenarioSketch, file: Path, text: str, description: 
     Raises DocumentError if the result has lint errors, and UsageError if the scenario cannot be inserted into the text.
     """
     from meshkit_chaos.config.yaml_insertion import append_under_key, has_spaced_items, keys_at  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.environments.static_rejections import find_static_rejections  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.environments.static_feasibility import find_static_rejections  # noqa: PLC0415  # start-up time
     from meshkit_chaos.scenario.load import load_scenarios  # noqa: PLC0415  # start-up time
 
     shared = keys_at(text, "defaults")
@@ -77,7 +77,7 @@ def write_with_tests(file: Path, text: str, scenario: Scenario, description: Env
     tests = derive_test_file_path(file)
     shared: dict[str, Any] = {}
     if tests.is_file():
-        from meshkit_chaos.scenario.load_tests import shared_test_settings  # noqa: PLC0415  # start-up time
+        from meshkit_chaos.scenario.test_file_loader import shared_test_settings  # noqa: PLC0415  # start-up time
 
         load_test_file(tests)  # report errors in the test file before writing anything
         shared = shared_test_settings(tests.read_bytes(), path=str(tests))
@@ -127,7 +127,7 @@ def derive_test_file_path(scenario_file: Path) -> Path:
 
 def _generate_tests(scenario: Scenario, description: EnvironmentDescription, shared: dict[str, Any]) -> ProposedTests:
     """Generate tests for a scenario by simulating it in a temporary directory."""
-    from meshkit_chaos.campaign.proposed_tests import propose_tests  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.campaign.generated_scenario_tests import propose_tests  # noqa: PLC0415  # start-up time
     from meshkit_chaos.execution.scenario_tests import find_ram_disk  # noqa: PLC0415  # start-up time
 
     with tempfile.TemporaryDirectory(dir=find_ram_disk(), prefix="meshkit-chaos-new-") as folder:

@@ -11,7 +11,7 @@ from functools import lru_cache
 from math import exp, log, sqrt
 from typing import Final, NamedTuple
 
-from meshkit_chaos.bisect.trials import ObjectiveResult
+from meshkit_chaos.bisect.commit_run_results import ObjectiveResult
 
 # Failure rates with their prior probabilities. Most good builds never fail, but some are flaky.
 _RATES_BEFORE: Final = {0.002: 0.8, 0.03: 0.11, 0.1: 0.06, 0.3: 0.03}

@@ -14,7 +14,7 @@ from typing import Final, Literal
 
 from msgspec import Struct
 
-from meshkit_chaos.bisect.trials import CommitTrial, ObjectiveResult
+from meshkit_chaos.bisect.commit_run_results import CommitTrial, ObjectiveResult
 from meshkit_chaos.gate.exact_statistics import fisher_p_value
 from meshkit_chaos.text_formatting import format_count, format_lower_bound, format_upper_bound
 

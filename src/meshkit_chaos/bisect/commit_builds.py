@@ -20,7 +20,7 @@ from meshkit_chaos.bisect.git_repository import SourceRepository
 from meshkit_chaos.bisect.worktrees import Worktrees
 from meshkit_chaos.clock import Clock
 from meshkit_chaos.durable_files import make_folders, sync_folder, write_durably
-from meshkit_chaos.environments.templates import render
+from meshkit_chaos.environments.template_substitution import render
 from meshkit_chaos.errors import CannotRun, ChaosError, UsageError
 from meshkit_chaos.json_codec import decode, encode
 from meshkit_chaos.native.build import BuildContext, build

@@ -16,17 +16,23 @@ from msgspec import structs
 
 from meshkit_chaos.bisect.commit_builds import BuildCache, derive_recipe
 from meshkit_chaos.bisect.commit_range import Commit
+from meshkit_chaos.bisect.commit_run_results import (
+    CommitTrial,
+    InjectionPoint,
+    TrialPurpose,
+    explain_undecided,
+    extract_objective_results,
+)
 from meshkit_chaos.bisect.git_repository import SourceRepository
-from meshkit_chaos.bisect.trials import CommitTrial, InjectionPoint, TrialPurpose, explain_undecided, extract_objective_results
 from meshkit_chaos.bisect.worktrees import open_worktrees
-from meshkit_chaos.campaign.campaign import Campaign, run_campaign
 from meshkit_chaos.campaign.invocation_log import InvocationEnded, read_invocation_log
+from meshkit_chaos.campaign.scenario_loop import Campaign, run_campaign
 from meshkit_chaos.clock import SystemClock, ulid
 from meshkit_chaos.environments.command_allowlist import CommandUse, reject_commands
 from meshkit_chaos.environments.template_values import with_variables
 from meshkit_chaos.errors import CannotRun, EnvironmentBusy, EnvironmentDirty, UsageError
+from meshkit_chaos.execution.environment_per_run import DeployedRunTarget, RunObservers, compute_environment_class
 from meshkit_chaos.execution.recovery import find_runs_to_recover
-from meshkit_chaos.execution.run_targets import DeployedRunTarget, RunObservers, compute_environment_class
 from meshkit_chaos.exit_status import note_results_directory
 from meshkit_chaos.input_files import SCENARIOS, load_scenarios_and_environment, named_environment_file, read_document
 from meshkit_chaos.judge.verdict import Verdict

@@ -11,12 +11,12 @@ from pathlib import Path
 from meshkit_chaos.bisect.affected_scenarios import parse_module_table, select_affected_scenarios
 from meshkit_chaos.bisect.build_comparison import TrialPair, default_pair_count, find_differences
 from meshkit_chaos.bisect.commit_range import Commit
+from meshkit_chaos.bisect.commit_run_results import InjectionPoint
 from meshkit_chaos.bisect.commit_runs import CommitOptions, CommitRunner, describe_trial, open_commit_runner
 from meshkit_chaos.bisect.comparison_report import format_comparison_markdown, summarize_differences
 from meshkit_chaos.bisect.git_repository import SourceRepository
 from meshkit_chaos.bisect.result_files import CompareResult
-from meshkit_chaos.bisect.trials import InjectionPoint
-from meshkit_chaos.campaign.campaign import write_derived
+from meshkit_chaos.campaign.scenario_loop import write_derived
 from meshkit_chaos.campaign.scenario_selection import select_scenarios
 from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.errors import ChaosError, EnvironmentBusy, UsageError

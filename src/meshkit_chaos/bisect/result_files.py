@@ -9,8 +9,8 @@ from msgspec import Struct
 
 from meshkit_chaos.bisect.build_comparison import BuildDifference
 from meshkit_chaos.bisect.commit_range import Commit
-from meshkit_chaos.bisect.culprit_search import SearchOutcome
-from meshkit_chaos.bisect.trials import ObjectiveResult
+from meshkit_chaos.bisect.commit_run_results import ObjectiveResult
+from meshkit_chaos.bisect.search_algorithm import SearchOutcome
 from meshkit_chaos.errors import UsageError
 from meshkit_chaos.json_codec import convert
 

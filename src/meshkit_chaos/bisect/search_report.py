@@ -7,9 +7,9 @@ from math import floor, inf
 from typing import Final
 
 from meshkit_chaos.bisect.commit_range import GOOD, CommitSet, iter_positions
-from meshkit_chaos.bisect.culprit_search import CulpritSearch, SearchState
+from meshkit_chaos.bisect.commit_run_results import ObjectiveResult
 from meshkit_chaos.bisect.result_files import BisectResult, TriedCommit
-from meshkit_chaos.bisect.trials import ObjectiveResult
+from meshkit_chaos.bisect.search_algorithm import CulpritSearch, SearchState
 from meshkit_chaos.text_formatting import format_count, format_duration, format_list, format_measured_time
 
 _MIN_CERTAINTY_SHOWN: Final = 0.25

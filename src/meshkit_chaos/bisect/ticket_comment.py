@@ -13,7 +13,7 @@ from msgspec import structs
 from meshkit_chaos.bisect.result_files import BisectResult
 from meshkit_chaos.bisect.search_report import key_facts
 from meshkit_chaos.notify.delivery_types import Delivery, NotifyAction
-from meshkit_chaos.notify.failure_cause import short_hash
+from meshkit_chaos.notify.failure_signature import short_hash
 from meshkit_chaos.notify.message_content import Fact, Link, Message, Point, Section
 from meshkit_chaos.notify.message_threads import Thread, group_threads
 from meshkit_chaos.notify.ticket_lifecycle import TicketStep

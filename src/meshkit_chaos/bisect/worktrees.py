@@ -20,11 +20,11 @@ from typing import Final
 
 import platformdirs
 
-from meshkit_chaos.bisect import sweeper_main
+from meshkit_chaos.bisect import worktree_cleanup_main
 from meshkit_chaos.bisect.commit_range import Commit
 from meshkit_chaos.bisect.git_repository import SourceRepository
 from meshkit_chaos.durable_files import make_folders
-from meshkit_chaos.environments.processes import MARKER_VARIABLE
+from meshkit_chaos.environments.marked_processes import MARKER_VARIABLE
 from meshkit_chaos.errors import EnvironmentBusy
 
 _LOCK_ATTEMPTS: Final = 100
@@ -54,7 +54,7 @@ class Worktrees:
             self.repository.check_out(commit, folder, variables=self.marker_env)
             yield folder
         finally:
-            sweeper_main.remove_worktree(folder, self.repository.worktree_metadata_dir())
+            worktree_cleanup_main.remove_worktree(folder, self.repository.worktree_metadata_dir())
 
 
 @contextmanager
@@ -69,10 +69,10 @@ def open_worktrees(out: Path, repository: SourceRepository) -> Iterator[Worktree
     with _lock_directory(out) as lock:
         if not any(out.iterdir()):  # keep the cached binaries out of `git add .`
             (out / ".gitignore").write_text("*\n", encoding="utf-8")
-        sweeper_main.clean_up_worktrees(scratch, metadata_dir)
+        worktree_cleanup_main.clean_up_worktrees(scratch, metadata_dir)
         # The cleanup process also holds the lock, so that no new command starts while it is still removing files.
         with subprocess.Popen(
-            [sys.executable, "-P", "-m", sweeper_main.__name__, str(scratch), str(metadata_dir)],
+            [sys.executable, "-P", "-m", worktree_cleanup_main.__name__, str(scratch), str(metadata_dir)],
             stdin=subprocess.PIPE,
             stdout=subprocess.DEVNULL,
             pass_fds=[lock],

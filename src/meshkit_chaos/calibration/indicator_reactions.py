@@ -16,11 +16,11 @@ from msgspec.structs import replace
 from meshkit_chaos.calibration.outage_scenarios import longest_window
 from meshkit_chaos.calibration.results import Reaction
 from meshkit_chaos.indicators import SCRAPE, IndicatorPoint, IndicatorTracker, JournalFacts, probes_by_name
-from meshkit_chaos.journal.record import FaultWindow, Record
+from meshkit_chaos.journal.run_record import FaultWindow, Record
 from meshkit_chaos.judge.indicator_series import missing_metrics_hint, sampling_interval
 from meshkit_chaos.promql import parse
 from meshkit_chaos.promql.empty_results import explain_failed_matcher
-from meshkit_chaos.promql.label_view import PrometheusView
+from meshkit_chaos.promql.label_translation import PrometheusView
 from meshkit_chaos.promql.series_selection import Selection
 from meshkit_chaos.scenario.lint.probe_selectors import connect_only_probes
 from meshkit_chaos.slo import Duration, Indicator

@@ -15,15 +15,15 @@ from msgspec.structs import replace
 from meshkit_chaos.calibration.indicator_reactions import evaluate_reaction
 from meshkit_chaos.calibration.outage_scenarios import OUTAGES, Outage, build_outage_scenario, default_hold
 from meshkit_chaos.calibration.results import BLIND, CalibrationResult, OutageResult
-from meshkit_chaos.campaign.campaign import RUNS, RunExecutor, RunRequest
+from meshkit_chaos.campaign.scenario_loop import RUNS, RunExecutor, RunRequest
 from meshkit_chaos.clock import Clock, ulid
 from meshkit_chaos.errors import CannotRun
 from meshkit_chaos.journal import events as ev
-from meshkit_chaos.journal.record import Record, fault_windows
 from meshkit_chaos.journal.record_reader import read_record
-from meshkit_chaos.judge.assumptions import judge_fault_effects, judge_not_run, judge_record_integrity
-from meshkit_chaos.judge.environment_state import complete_teardown_evidence, determine_environment_state
+from meshkit_chaos.journal.run_record import Record, fault_windows
+from meshkit_chaos.judge.final_environment_state import complete_teardown_evidence, determine_environment_state
 from meshkit_chaos.judge.run_outcome import judge_outcome
+from meshkit_chaos.judge.run_validity_checks import judge_fault_effects, judge_not_run, judge_record_integrity
 from meshkit_chaos.plan import Capabilities, make_plan
 from meshkit_chaos.plan.feasibility import find_plan_rejections
 from meshkit_chaos.scenario.environment import EnvironmentDescription

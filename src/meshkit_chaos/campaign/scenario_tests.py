@@ -14,7 +14,7 @@ from typing import Final
 
 from msgspec import structs
 
-from meshkit_chaos.campaign.offset_sweep import OffsetSweep, SweepRun, describe_sweep_mismatches, sweep_offsets
+from meshkit_chaos.campaign.injection_offset_sweep import OffsetSweep, SweepRun, describe_sweep_mismatches, sweep_offsets
 from meshkit_chaos.environments.kinds.simulated.scripted_environment import (
     ScriptedEnvironment,
     effective_lease,
@@ -24,7 +24,7 @@ from meshkit_chaos.environments.virtual_time import VirtualClock, VirtualTimeLoo
 from meshkit_chaos.errors import CannotRun
 from meshkit_chaos.journal.events import SignalReceived
 from meshkit_chaos.journal.record_reader import read_record
-from meshkit_chaos.judge.judge import judge, not_run_verdict
+from meshkit_chaos.judge.run_evaluation import judge, not_run_verdict
 from meshkit_chaos.judge.verdict import Verdict
 from meshkit_chaos.measure.sampler import Sampler, unique_probes
 from meshkit_chaos.plan import Plan, fault_steps, make_plan, without_faults
@@ -32,7 +32,7 @@ from meshkit_chaos.run.runner import RunRequest, run_once
 from meshkit_chaos.run.sample_collection import FLUSH_IN_VIRTUAL_TIME_S
 from meshkit_chaos.scenario.environment import EnvironmentDescription
 from meshkit_chaos.scenario.model import Repeats, Scenario
-from meshkit_chaos.scenario.simulated_world import ExpectedResult, ScenarioTest, World, WorldWindow
+from meshkit_chaos.scenario.scenario_test_model import ExpectedResult, ScenarioTest, World, WorldWindow
 from meshkit_chaos.slo import Duration
 
 _RUN: Final = "01TEST00000000000000000000"

@@ -16,14 +16,14 @@ from typing import Final, Literal
 import msgspec
 from msgspec import Struct
 
-from meshkit_chaos.campaign.campaign import Campaign, run_campaign
 from meshkit_chaos.campaign.invocation_log import InvocationEnded, read_invocation_log
 from meshkit_chaos.campaign.json_lines import JsonLinesWriter
+from meshkit_chaos.campaign.scenario_loop import Campaign, run_campaign
 from meshkit_chaos.campaign.scenario_shrinker import Stopped
 from meshkit_chaos.clock import Clock
 from meshkit_chaos.errors import JournalDamaged, JournalUnwritable, UsageError
 from meshkit_chaos.json_codec import convert, encode
-from meshkit_chaos.judge.repeat_decision import objective_verdicts
+from meshkit_chaos.judge.repeated_run_verdicts import objective_verdicts
 from meshkit_chaos.judge.verdict import InvocationVerdict
 from meshkit_chaos.scenario.model import Scenario
 from meshkit_chaos.slo import Duration

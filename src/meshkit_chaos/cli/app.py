@@ -164,7 +164,7 @@ def _report_dirty_runs(out: Path) -> bool:
 
     Only the journals are read, because any other part of the results may have caused the error.
     """
-    from meshkit_chaos.campaign.results import find_dirty_runs, is_torn_down  # noqa: PLC0415  # only needed after an error
+    from meshkit_chaos.campaign.result_loader import find_dirty_runs, is_torn_down  # noqa: PLC0415  # only needed after an error
 
     runs = find_dirty_runs(out)
     for folder in runs:

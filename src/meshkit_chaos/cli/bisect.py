@@ -7,7 +7,7 @@ from typing import Final
 
 import click
 
-from meshkit_chaos.bisect.bisect_run import PAGE, BisectOptions, find_failed_night, run_bisect
+from meshkit_chaos.bisect.bisect_setup import PAGE, BisectOptions, find_failed_night, run_bisect
 from meshkit_chaos.bisect.commit_runs import CommitOptions
 from meshkit_chaos.bisect.search_report import format_bisect_text
 from meshkit_chaos.cli.history_options import HISTORY

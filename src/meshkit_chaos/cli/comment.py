@@ -24,8 +24,8 @@ from meshkit_chaos.errors import CannotRun, UsageError
 from meshkit_chaos.history.project_history import open_history
 from meshkit_chaos.input_files import read_document
 from meshkit_chaos.logs import add_redactor, logger
-from meshkit_chaos.measure.server_access import SourceSecrets
-from meshkit_chaos.notify.channels.reach import ServerReach
+from meshkit_chaos.measure.metrics_server_auth import SourceSecrets
+from meshkit_chaos.notify.channels.connection_settings import ServerReach
 from meshkit_chaos.notify.http_client import open_http_client
 from meshkit_chaos.notify.routes_file import open_channel, read_routes
 from meshkit_chaos.notify.ticket_sender import TicketSender, TrackerError

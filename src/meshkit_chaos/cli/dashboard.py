@@ -83,8 +83,8 @@ def dashboard_command() -> None:
 def export_command(folder: Path, history: str, artifacts: str | None, drawn: int, files: bool, form: str, **shown: Any) -> int:
     """Export the dashboard as static files into DIR, which must be new, empty or an earlier export."""
     from meshkit_chaos.dashboard.monitoring.status_feeds import StatusFeeds  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.dashboard.page_router import Site  # noqa: PLC0415  # start-up time
     from meshkit_chaos.dashboard.shared.downloads import load_download  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.dashboard.site import Site  # noqa: PLC0415  # start-up time
     from meshkit_chaos.dashboard.static_export import collect_evidence_files, export_site  # noqa: PLC0415  # start-up time
 
     def log_progress(count: int) -> None:

@@ -15,16 +15,16 @@ from typing import Final
 import click
 import msgspec
 
-from meshkit_chaos.campaign.results import Results
+from meshkit_chaos.campaign.result_loader import Results
 from meshkit_chaos.cli.options import FORMAT, format_json
 from meshkit_chaos.cli.verdict_output import print_verdict
 from meshkit_chaos.durable_files import make_folders
 from meshkit_chaos.environments.kinds.process.member_specs import lab_folder
 from meshkit_chaos.errors import UsageError
+from meshkit_chaos.execution.environment_per_run import MACHINE_VARIABLE, DeployedRunTarget, RunTarget, SimulatedRunTarget
 from meshkit_chaos.execution.invocation import choose_results_directory, execute_campaign, new_campaign
 from meshkit_chaos.execution.progress import ProgressReporter, live_progress
 from meshkit_chaos.execution.reports import report_results
-from meshkit_chaos.execution.run_targets import MACHINE_VARIABLE, DeployedRunTarget, RunTarget, SimulatedRunTarget
 from meshkit_chaos.input_files import SCENARIOS, load_scenarios_and_environment
 from meshkit_chaos.json_codec import decode
 from meshkit_chaos.logs import logger

@@ -168,7 +168,7 @@ def _load_compared_releases(policy_file: Path, now: int) -> BaselineRetention | 
 
     Return None if the policy has no regression check.
     """
-    from meshkit_chaos.gate.evidence import MAX_BASELINE_RESULTS, MAX_CLUSTER_BASELINE_RESULTS  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.gate.evidence_collection import MAX_BASELINE_RESULTS, MAX_CLUSTER_BASELINE_RESULTS  # noqa: PLC0415  # start-up time
     from meshkit_chaos.gate.input_files import read_policy  # noqa: PLC0415  # start-up time
 
     policy = read_policy(policy_file, None)

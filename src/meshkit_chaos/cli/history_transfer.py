@@ -10,17 +10,18 @@ from typing import TYPE_CHECKING
 import click
 from msgspec import structs
 
-from meshkit_chaos.campaign.campaign import write_derived
+from meshkit_chaos.campaign.scenario_loop import write_derived
 from meshkit_chaos.cli.history import EXIT_PROBLEMS
 from meshkit_chaos.cli.history_options import add_history_options
 from meshkit_chaos.cli.options import FORMAT, format_json, parse_duration_option
 from meshkit_chaos.errors import HistoryProblem, UsageError
 from meshkit_chaos.execution.reports import render_reports
 from meshkit_chaos.history.current_project import detect_project
-from meshkit_chaos.history.evidence_bundles import unpack_bundle, write_evidence
+from meshkit_chaos.history.evidence_archives import unpack_bundle, write_evidence
 from meshkit_chaos.history.file_store import FileStore
 from meshkit_chaos.history.git_branch_store import GitBranchStore
-from meshkit_chaos.history.locations import open_remote_store
+from meshkit_chaos.history.history_store import no_documents
+from meshkit_chaos.history.location_parser import open_remote_store
 from meshkit_chaos.history.member_logs import read_logs
 from meshkit_chaos.history.project_history import open_history
 from meshkit_chaos.history.project_identity import MAIN_AREA, area_of, new_area_name, normalise_repository_url
@@ -32,12 +33,11 @@ from meshkit_chaos.history.project_registry import (
     require_identity,
 )
 from meshkit_chaos.history.remote_sync import TransferReport, pull, push
-from meshkit_chaos.history.repository import no_documents
 from meshkit_chaos.logs import logger
 from meshkit_chaos.text_formatting import format_count
 
 if TYPE_CHECKING:
-    from meshkit_chaos.history.repository import History
+    from meshkit_chaos.history.history_store import History
 
 _REMOTE = click.argument("remote", metavar="REMOTE")
 

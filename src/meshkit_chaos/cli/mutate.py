@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from meshkit_chaos.campaign.campaign import RUNS
+from meshkit_chaos.campaign.scenario_loop import RUNS
 from meshkit_chaos.cli.options import FORMAT, format_json
 from meshkit_chaos.errors import UsageError
 from meshkit_chaos.input_files import load_scenarios_alone
@@ -19,7 +19,7 @@ from meshkit_chaos.logs import logger
 from meshkit_chaos.text_formatting import format_count
 
 if TYPE_CHECKING:
-    from meshkit_chaos.journal.record import Record
+    from meshkit_chaos.journal.run_record import Record
     from meshkit_chaos.scenario.model import Scenario, ScenarioFile
 
 SURVIVED, NOTHING = 1, 2

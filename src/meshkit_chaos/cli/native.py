@@ -17,7 +17,7 @@ from meshkit_chaos.logs import logger
 from meshkit_chaos.text_formatting import format_count
 
 if TYPE_CHECKING:
-    from meshkit_chaos.journal.binary_facts import BinaryFacts
+    from meshkit_chaos.journal.executable_info import BinaryFacts
     from meshkit_chaos.scenario.environment import NativeRequirement
 
 EXIT_REJECTED: Final = 1

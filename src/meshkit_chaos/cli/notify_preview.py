@@ -28,7 +28,7 @@ from meshkit_chaos.notify.triggers import build_gate_triggers, build_results_tri
 from meshkit_chaos.text_formatting import format_count
 
 if TYPE_CHECKING:
-    from meshkit_chaos.history.repository import EvaluatedBundle, History
+    from meshkit_chaos.history.history_store import EvaluatedBundle, History
     from meshkit_chaos.notify.delivery_types import Delivery, NotifyAction
     from meshkit_chaos.notify.route_explanations import ExplainedEvent
     from meshkit_chaos.notify.sender_protocol import RequestPreview, Sender
@@ -126,9 +126,9 @@ def _evaluate_results_directory(out: Path) -> EvaluatedBundle:
 
     Raises HistoryProblem if the directory contains no invocation.
     """
-    from meshkit_chaos.history.evidence_bundles import collect_evidence  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.history.evidence_archives import collect_evidence  # noqa: PLC0415  # start-up time
     from meshkit_chaos.history.evidence_files import INVOCATION_LOG  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.history.repository import evaluate_evidence  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.history.history_store import evaluate_evidence  # noqa: PLC0415  # start-up time
 
     evidence = collect_evidence(out)
     if INVOCATION_LOG not in evidence:
@@ -166,7 +166,7 @@ def _render_messages(
 
 def _with_placeholder_secrets(routes_file: RoutesFile) -> RoutesFile:
     """Return a copy of the routes file in which every secret resolves to a placeholder."""
-    from meshkit_chaos.measure.server_access import SourceSecrets  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.measure.metrics_server_auth import SourceSecrets  # noqa: PLC0415  # start-up time
 
     class PlaceholderSecrets(SourceSecrets):
         """A secret source that returns a placeholder, because a preview shows no secrets and so needs none."""

@@ -31,7 +31,7 @@ from meshkit_chaos.notify.routes_file import RoutesFile, open_channel, read_rout
 from meshkit_chaos.notify.triggers import build_gate_triggers, build_missing_nightly_trigger, enqueue, enqueue_notifications
 
 if TYPE_CHECKING:
-    from meshkit_chaos.history.repository import History
+    from meshkit_chaos.history.history_store import History
     from meshkit_chaos.notify.delivery_types import SendOutcome
     from meshkit_chaos.notify.result_ingestion import EnqueueResult
 

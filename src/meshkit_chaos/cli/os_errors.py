@@ -11,7 +11,7 @@ import tempfile
 from pathlib import Path
 from typing import Final
 
-from meshkit_chaos.environments.registry import state_root
+from meshkit_chaos.environments.persistent_registry import state_root
 from meshkit_chaos.errors import CannotRun
 
 _DISK_FULL_ERRNOS: Final = {errno.ENOSPC, errno.EDQUOT}

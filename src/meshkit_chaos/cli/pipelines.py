@@ -340,7 +340,7 @@ def publish_command(out: Path, to: str) -> int:
 
     Like `report`, the command exits with code 0 only if every scenario passed.
     """
-    from meshkit_chaos.campaign.results import read_results  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.campaign.result_loader import read_results  # noqa: PLC0415  # start-up time
     from meshkit_chaos.execution.reports import write_reports  # noqa: PLC0415  # start-up time
     from meshkit_chaos.judge.exit_code import exit_code  # noqa: PLC0415  # start-up time
     from meshkit_chaos.pipelines.ci_annotations import format_annotations  # noqa: PLC0415  # start-up time

@@ -14,7 +14,7 @@ from typing import Annotated, Any, Final, TypeVar, overload
 
 from pydantic_core import PydanticCustomError
 
-from meshkit_chaos.config.annotations import Discriminator, JsonSchemaType, PlainValidator
+from meshkit_chaos.config.field_annotations import Discriminator, JsonSchemaType, PlainValidator
 from meshkit_chaos.config.field_defaults import FieldBinding, to_yaml_value
 from meshkit_chaos.config.name_suggestions import close_names
 from meshkit_chaos.config.strict_model import KeyInfo

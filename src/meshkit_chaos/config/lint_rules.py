@@ -9,7 +9,7 @@ from types import MappingProxyType
 from typing import Final
 
 from meshkit_chaos.config.lint_rule import Rule
-from meshkit_chaos.config.other_lint_rules import OTHER_FILE_RULES
+from meshkit_chaos.config.non_scenario_lint_rules import OTHER_FILE_RULES
 
 _TABLE: Final = (
     Rule(

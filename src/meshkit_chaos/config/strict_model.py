@@ -17,7 +17,7 @@ from msgspec import Struct, structs
 from pydantic_core import CoreConfig, CoreSchema, SchemaValidator
 from pydantic_core import core_schema as core
 
-from meshkit_chaos.config import annotations as marks
+from meshkit_chaos.config import field_annotations as marks
 
 _CONFIG: Final = CoreConfig(strict=True, extra_fields_behavior="forbid")
 _SCALAR_TYPES: Final = (str, int, float, bool)

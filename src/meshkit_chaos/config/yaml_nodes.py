@@ -24,7 +24,7 @@ from yaml.events import (
     StreamEndEvent,
 )
 
-from meshkit_chaos.config.yaml_comments import AccidentalComments, double_quote
+from meshkit_chaos.config.accidental_comments import AccidentalComments, double_quote
 from meshkit_chaos.config.yaml_decoding import decode_yaml_text
 from meshkit_chaos.config.yaml_scalars import UnusableNumberError, resolve_scalar
 from meshkit_chaos.config.yaml_syntax_errors import Loader, diagnose_space_in_key, syntax_problem

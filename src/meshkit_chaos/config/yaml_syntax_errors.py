@@ -12,7 +12,7 @@ from typing import Final
 
 import yaml
 
-from meshkit_chaos.config.yaml_comments import ACCIDENTAL_COMMENT
+from meshkit_chaos.config.accidental_comments import ACCIDENTAL_COMMENT
 from meshkit_chaos.errors import Problem
 
 Loader: Final = getattr(yaml, "CSafeLoader", yaml.SafeLoader)

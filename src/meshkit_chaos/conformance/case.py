@@ -97,7 +97,7 @@ class Check:
 async def undo_elsewhere(folder: Path, calls: tuple[LeverCall, ...]) -> None:
     """Run actions in a separate process that knows only the environment's state directory. Raises Broken."""
     process = await asyncio.create_subprocess_exec(
-        *(sys.executable, "-P", "-m", "meshkit_chaos.conformance.elsewhere_main", str(folder)),
+        *(sys.executable, "-P", "-m", "meshkit_chaos.conformance.undo_subprocess_main", str(folder)),
         stdin=asyncio.subprocess.PIPE,
         stdout=asyncio.subprocess.DEVNULL,
         stderr=asyncio.subprocess.PIPE,

@@ -13,7 +13,7 @@ from typing import Final
 
 from msgspec import Struct
 
-from meshkit_chaos.campaign.results import Results
+from meshkit_chaos.campaign.result_loader import Results
 from meshkit_chaos.clock import Clock
 from meshkit_chaos.dashboard.cache.background_gate import DecisionSnapshot, GateDecider
 from meshkit_chaos.dashboard.shared import paths
@@ -30,7 +30,7 @@ from meshkit_chaos.dashboard.shared.template_renderer import render_template
 from meshkit_chaos.errors import HistoryProblem
 from meshkit_chaos.gate.audit_log import LogEntry, VerifiedLog, verify_log
 from meshkit_chaos.gate.decision import Decision
-from meshkit_chaos.gate.decision_pipeline import evaluate_gate
+from meshkit_chaos.gate.decision_steps import evaluate_gate
 from meshkit_chaos.gate.overrides import Overrides
 from meshkit_chaos.gate.policy import Policy
 from meshkit_chaos.gate.relaxed_scenarios import ScenarioSources

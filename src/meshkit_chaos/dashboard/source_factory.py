@@ -12,7 +12,7 @@ from meshkit_chaos.gate.release_check import Gate
 
 if TYPE_CHECKING:
     from meshkit_chaos.dashboard.data_sources import DataSources
-    from meshkit_chaos.history.repository import History
+    from meshkit_chaos.history.history_store import History
 
 
 def build_sources(
@@ -42,11 +42,11 @@ def build_sources(
     from meshkit_chaos.dashboard.shared.runs_in_progress import RunWatcher  # noqa: PLC0415  # start-up time
     from meshkit_chaos.gate.audit_log import GateLog  # noqa: PLC0415  # start-up time
     from meshkit_chaos.gate.stored_decisions import StoredDecisions  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.history.bundle_extraction import open_stored_results  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.history.archive_extraction import open_stored_results  # noqa: PLC0415  # start-up time
     from meshkit_chaos.history.change_tracking import changed_since  # noqa: PLC0415  # start-up time
     from meshkit_chaos.history.member_logs import read_logs  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.history.overview_reader import DatabaseOverview  # noqa: PLC0415  # start-up time
     from meshkit_chaos.history.scenario_renames import RenamingReader  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.history.summary_reader import DatabaseOverview  # noqa: PLC0415  # start-up time
     from meshkit_chaos.notify.outbox import Outbox  # noqa: PLC0415  # start-up time
 
     rules = read_policy(policy, policy_ref) if policy else None

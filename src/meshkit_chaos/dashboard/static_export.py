@@ -18,9 +18,9 @@ from itertools import chain
 from pathlib import Path
 from typing import Final
 
+from meshkit_chaos.dashboard.page_router import Site
 from meshkit_chaos.dashboard.shared import paths
 from meshkit_chaos.dashboard.shared.downloads import Download
-from meshkit_chaos.dashboard.site import Site
 from meshkit_chaos.errors import HistoryProblem, UsageError
 from meshkit_chaos.history.data_model import OverviewReader
 

@@ -17,8 +17,8 @@ from multiprocessing import get_context
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from meshkit_chaos.campaign.campaign import Campaign, run_campaign
-from meshkit_chaos.campaign.campaign import RunRequest as RunOf
+from meshkit_chaos.campaign.scenario_loop import Campaign, run_campaign
+from meshkit_chaos.campaign.scenario_loop import RunRequest as RunOf
 from meshkit_chaos.clock import ManualClock, SystemClock
 from meshkit_chaos.demo_history.git_repository import DemoRepository
 from meshkit_chaos.demo_history.notifications import DemoNotifier, WebhookReceivers
@@ -33,7 +33,7 @@ from meshkit_chaos.demo_history.simulated_nights import (
 )
 from meshkit_chaos.environments.kinds.simulated.scripted_environment import ScriptedEnvironment, simulated_description
 from meshkit_chaos.environments.virtual_time import VirtualClock, VirtualTimeLoop, run_in_virtual_time
-from meshkit_chaos.execution.run_targets import build_sampler, compute_environment_class
+from meshkit_chaos.execution.environment_per_run import build_sampler, compute_environment_class
 from meshkit_chaos.execution.scenario_tests import find_ram_disk
 from meshkit_chaos.input_files import SCENARIOS, load_scenarios_and_environment
 from meshkit_chaos.json_codec import to_plain_data
@@ -48,7 +48,7 @@ from meshkit_chaos.text_formatting import format_count
 
 if TYPE_CHECKING:
     from meshkit_chaos.gate.decision import Decision
-    from meshkit_chaos.history.repository import History
+    from meshkit_chaos.history.history_store import History
 
 _MINUTE: Final = 60 * 10**9
 _HOUR: Final = 60 * _MINUTE
@@ -281,7 +281,7 @@ class _PostRunPipeline:
 
     def _evaluate_gate(self, night: Night) -> Decision:
         """Return the gate's decision for the night's build at the current simulated time."""
-        from meshkit_chaos.gate.decision_pipeline import evaluate_gate  # noqa: PLC0415  # start-up time
+        from meshkit_chaos.gate.decision_steps import evaluate_gate  # noqa: PLC0415  # start-up time
         from meshkit_chaos.gate.release_candidate import Subject  # noqa: PLC0415  # start-up time
 
         subject, now = Subject(pairs=night.subject), self._clock.wall_ns()

@@ -22,8 +22,8 @@ if TYPE_CHECKING:
     from sqlalchemy.engine import Connection
 
     from meshkit_chaos.history.data_model import PastInvocation, PastScenario
-    from meshkit_chaos.history.repository import History
-    from meshkit_chaos.measure.loopback_server import HttpResponse, Request
+    from meshkit_chaos.history.history_store import History
+    from meshkit_chaos.measure.loopback_http_server import HttpResponse, Request
     from meshkit_chaos.notify.outbox_workers import ChannelWorker
     from meshkit_chaos.notify.result_ingestion import Decider
     from meshkit_chaos.notify.sender_protocol import Sender
@@ -59,7 +59,7 @@ class WebhookReceivers:
 
         async def serve() -> None:
             """Serve webhook requests on loopback until the stop event is set."""
-            from meshkit_chaos.measure.loopback_server import serve_on_loopback  # noqa: PLC0415  # start-up time
+            from meshkit_chaos.measure.loopback_http_server import serve_on_loopback  # noqa: PLC0415  # start-up time
 
             async with serve_on_loopback(self._handle_request) as url:
                 started.append((url, asyncio.get_running_loop()))
@@ -92,7 +92,7 @@ class WebhookReceivers:
 
     async def _handle_request(self, request: Request) -> HttpResponse:
         """Respond to a webhook request: verify its signature, and then accept it or simulate an outage or a rejection."""
-        from meshkit_chaos.measure.loopback_server import HttpResponse  # noqa: PLC0415  # start-up time
+        from meshkit_chaos.measure.loopback_http_server import HttpResponse  # noqa: PLC0415  # start-up time
         from meshkit_chaos.notify.signing import HEADER, verified  # noqa: PLC0415  # start-up time
 
         header = request.headers.get(HEADER.lower(), "")
@@ -113,7 +113,7 @@ class DemoNotifier:
         self, history: History, routes: Path, clock: ManualClock, receivers: WebhookReceivers, stack: ExitStack
     ) -> None:
         """Load the routes file, start the receivers (``stack`` stops them), and open a sender for each channel."""
-        from meshkit_chaos.measure.server_access import SourceSecrets  # noqa: PLC0415  # start-up time
+        from meshkit_chaos.measure.metrics_server_auth import SourceSecrets  # noqa: PLC0415  # start-up time
         from meshkit_chaos.notify.channels.sender_context import SenderContext  # noqa: PLC0415  # start-up time
 
         self._history, self._clock, self._receivers = history, clock, receivers

@@ -15,7 +15,7 @@ from typing import Final
 from msgspec import Struct
 
 from meshkit_chaos.promql import make_labels
-from meshkit_chaos.scenario.simulated_world import HealthGauge, World, WorldSeries, WorldWindow
+from meshkit_chaos.scenario.scenario_test_model import HealthGauge, World, WorldSeries, WorldWindow
 from meshkit_chaos.slo import Duration
 
 NIGHT_COUNT: Final = 90

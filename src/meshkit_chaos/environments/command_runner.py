@@ -12,12 +12,12 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 
 from meshkit_chaos.environments.command_allowlist import Allowlist
-from meshkit_chaos.environments.commands import CommandResult, Ledger, run_command
-from meshkit_chaos.environments.network_location import HOST_LOCATION, NetworkLocation
-from meshkit_chaos.environments.processes import MARKER_VARIABLE
+from meshkit_chaos.environments.command_execution import CommandResult, Ledger, run_command
+from meshkit_chaos.environments.marked_processes import MARKER_VARIABLE
+from meshkit_chaos.environments.network_vantage_point import HOST_LOCATION, NetworkLocation
 from meshkit_chaos.environments.secrets import Secrets
-from meshkit_chaos.environments.state import MemberSpec
-from meshkit_chaos.environments.templates import render
+from meshkit_chaos.environments.state_directory import MemberSpec
+from meshkit_chaos.environments.template_substitution import render
 from meshkit_chaos.errors import CannotRun, EnvironmentProblem
 from meshkit_chaos.slo import Duration
 

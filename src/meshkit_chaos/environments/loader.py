@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 
 from meshkit_chaos.environments.kinds.driver import StandingEnvironment, load_driver
-from meshkit_chaos.environments.state import load_owned_state
+from meshkit_chaos.environments.state_directory import load_owned_state
 
 
 def open_environment(folder: Path) -> StandingEnvironment | None:

@@ -6,7 +6,7 @@ from pathlib import Path
 from typing import Final
 
 from meshkit_chaos.environments.secrets import NULL_REDACTOR, Redactor
-from meshkit_chaos.environments.state import EnvironmentState, MemberSpec
+from meshkit_chaos.environments.state_directory import EnvironmentState, MemberSpec
 from meshkit_chaos.journal.events import LogCollected, ProblemNoted
 
 LOGS: Final = "logs"

@@ -14,8 +14,8 @@ from typing import Any, Final
 import httpx2
 
 from meshkit_chaos.environments.secrets import Secrets
-from meshkit_chaos.environments.state import MemberSpec
-from meshkit_chaos.environments.templates import render
+from meshkit_chaos.environments.state_directory import MemberSpec
+from meshkit_chaos.environments.template_substitution import render
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.faults import Membership
 from meshkit_chaos.scenario.environment import EnvironmentDescription, MembershipCall, MembershipDescription

@@ -11,7 +11,7 @@ from typing import Final
 from msgspec import structs
 
 from meshkit_chaos.environments.secrets import secret_reference
-from meshkit_chaos.environments.templates import render
+from meshkit_chaos.environments.template_substitution import render
 from meshkit_chaos.errors import UsageError
 from meshkit_chaos.scenario.environment import (
     EnvironmentDescription,

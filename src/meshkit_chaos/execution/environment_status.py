@@ -10,8 +10,8 @@ from dataclasses import dataclass, field
 
 from meshkit_chaos.environments.kinds.driver import StandingEnvironment
 from meshkit_chaos.environments.loader import open_environment
-from meshkit_chaos.environments.registry import environment_folder
-from meshkit_chaos.environments.state import EnvironmentState, is_held, load_open_run, load_quarantine
+from meshkit_chaos.environments.persistent_registry import environment_folder
+from meshkit_chaos.environments.state_directory import EnvironmentState, is_held, load_open_run, load_quarantine
 from meshkit_chaos.errors import CannotRun, EnvironmentDirty, EnvironmentProblem
 from meshkit_chaos.faults import MemberState
 

@@ -11,11 +11,11 @@ from msgspec import structs
 from meshkit_chaos.clock import Clock
 from meshkit_chaos.environments.kinds.driver import StandingEnvironment
 from meshkit_chaos.environments.protocol import Environment
-from meshkit_chaos.environments.templates import render
+from meshkit_chaos.environments.template_substitution import render
 from meshkit_chaos.errors import CannotRun
 from meshkit_chaos.measure.grafana_annotations import Annotator
-from meshkit_chaos.measure.server_connection import ServerConnection
-from meshkit_chaos.measure.server_session import ServerSession
+from meshkit_chaos.measure.metrics_server_connection import ServerConnection
+from meshkit_chaos.measure.metrics_server_requests import ServerSession
 from meshkit_chaos.scenario.environment import EnvironmentDescription
 from meshkit_chaos.scenario.kinds.registry import is_virtual
 from meshkit_chaos.scenario.templates import template_references

@@ -12,6 +12,7 @@ from msgspec import structs
 from meshkit_chaos.campaign.scenario_selection import select_scenarios
 from meshkit_chaos.campaign.worst_offset_search import WorstOffsetSearch
 from meshkit_chaos.errors import UsageError
+from meshkit_chaos.execution.environment_per_run import RunTarget
 from meshkit_chaos.execution.invocation import (
     ZERO_DURATION,
     TargetOptions,
@@ -20,10 +21,9 @@ from meshkit_chaos.execution.invocation import (
     hold_environment_lease,
     new_campaign,
 )
-from meshkit_chaos.execution.persistent_run_target import PersistentRunTarget
+from meshkit_chaos.execution.persistent_environment_runs import PersistentRunTarget
 from meshkit_chaos.execution.progress import live_progress
 from meshkit_chaos.execution.reports import ReportedResults, report_results
-from meshkit_chaos.execution.run_targets import RunTarget
 from meshkit_chaos.logs import add_redactor, logger
 from meshkit_chaos.plan import fault_steps
 from meshkit_chaos.run.signals import latch_signals

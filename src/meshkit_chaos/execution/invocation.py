@@ -12,26 +12,26 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Final
 
-from meshkit_chaos.campaign.campaign import Campaign, CampaignListener, run_campaign
-from meshkit_chaos.campaign.ci_run import ci_run_url
+from meshkit_chaos.campaign.ci_run_url import ci_run_url
 from meshkit_chaos.campaign.invocation_log import LOG
+from meshkit_chaos.campaign.scenario_loop import Campaign, CampaignListener, run_campaign
 from meshkit_chaos.campaign.scenario_selection import select_scenarios
 from meshkit_chaos.campaign.shards import Shard
 from meshkit_chaos.clock import SystemClock
-from meshkit_chaos.environments.registry import environment_folder, list_environment_ids
+from meshkit_chaos.environments.persistent_registry import environment_folder, list_environment_ids
 from meshkit_chaos.errors import CannotRun, DocumentError, EnvironmentDirty, JournalUnwritable, UsageError
-from meshkit_chaos.execution.leases import HeldLease
-from meshkit_chaos.execution.native_builds import pin_built_binaries, validate_built_option
-from meshkit_chaos.execution.persistent_run_target import PersistentRunTarget, attach_environment
-from meshkit_chaos.execution.progress import live_progress
-from meshkit_chaos.execution.reports import ReportedResults, report_results
-from meshkit_chaos.execution.run_targets import (
+from meshkit_chaos.execution.environment_per_run import (
     DeployedRunTarget,
     RunObservers,
     RunTarget,
     SimulatedRunTarget,
     compute_environment_class,
 )
+from meshkit_chaos.execution.leases import HeldLease
+from meshkit_chaos.execution.native_builds import pin_built_binaries, validate_built_option
+from meshkit_chaos.execution.persistent_environment_runs import PersistentRunTarget, attach_environment
+from meshkit_chaos.execution.progress import live_progress
+from meshkit_chaos.execution.reports import ReportedResults, report_results
 from meshkit_chaos.exit_status import note_results_directory
 from meshkit_chaos.history.project_history import DEFAULT_HISTORY, HISTORY_VARIABLE
 from meshkit_chaos.input_files import load_scenarios_and_environment, load_scenarios_for

@@ -17,7 +17,7 @@ import time
 from collections.abc import Callable, Iterator
 from typing import Final
 
-from meshkit_chaos.campaign.campaign import RunExecutor, RunRequest
+from meshkit_chaos.campaign.scenario_loop import RunExecutor, RunRequest
 from meshkit_chaos.clock import Clock, SystemClock
 from meshkit_chaos.errors import EnvironmentBusy, EnvironmentDirty, HistoryProblem
 from meshkit_chaos.history.environment_leases import DIRTY_PREFIX, RUN_PREFIX, Lease, Leases

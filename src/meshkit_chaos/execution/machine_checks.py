@@ -13,9 +13,9 @@ from typing import Final
 from meshkit_chaos.environments.kinds.driver import load_driver
 from meshkit_chaos.environments.kinds.process.conditions import condition_unavailable_reason
 from meshkit_chaos.environments.kinds.process.member_specs import lab_folder
-from meshkit_chaos.environments.registry import list_environment_ids, state_root
+from meshkit_chaos.environments.persistent_registry import list_environment_ids, state_root
 from meshkit_chaos.environments.secrets import Secrets
-from meshkit_chaos.environments.state import is_held, load_open_run, load_owned_state, load_quarantine
+from meshkit_chaos.environments.state_directory import is_held, load_open_run, load_owned_state, load_quarantine
 from meshkit_chaos.environments.syscalls import pidfd_open
 from meshkit_chaos.errors import CannotRun, ChaosError
 from meshkit_chaos.faults import CATALOGUE, CONDITION_NAMES

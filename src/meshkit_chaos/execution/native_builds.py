@@ -68,8 +68,8 @@ def _run_builds(
 ) -> BuildReport:
     """Build the binaries one after another and return the report. A signal kills the current build and raises CannotRun."""
     from meshkit_chaos.clock import SystemClock  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.environments.template_substitution import render  # noqa: PLC0415  # start-up time
     from meshkit_chaos.environments.template_values import merged_vars  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.environments.templates import render  # noqa: PLC0415  # start-up time
     from meshkit_chaos.native.build import BuildContext, build  # noqa: PLC0415  # start-up time
     from meshkit_chaos.native.build_report import BuildReport  # noqa: PLC0415  # start-up time
     from meshkit_chaos.native.verify import host_platform  # noqa: PLC0415  # start-up time

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from meshkit_chaos.environments.registry import environment_folder, list_environment_ids
+from meshkit_chaos.environments.persistent_registry import environment_folder, list_environment_ids
 from meshkit_chaos.input_files import load_scenarios_and_environment, load_scenarios_for
 from meshkit_chaos.scenario.environment import EnvironmentDescription
 from meshkit_chaos.scenario.model import ScenarioFile
@@ -12,7 +12,7 @@ from meshkit_chaos.scenario.model import ScenarioFile
 
 def load_for_plan(file: Path, environment: str | None) -> tuple[ScenarioFile, EnvironmentDescription]:
     """Load the scenario file and its environment. ``environment`` is a file or the id of a running environment."""
-    from meshkit_chaos.environments.state import load_state  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.environments.state_directory import load_state  # noqa: PLC0415  # start-up time
 
     if environment is not None and not Path(environment).exists() and environment in list_environment_ids():
         state = load_state(environment_folder(environment))

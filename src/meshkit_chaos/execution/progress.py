@@ -11,7 +11,7 @@ from typing import Final
 
 from rich.console import Console
 
-from meshkit_chaos.execution.run_targets import RunObservers
+from meshkit_chaos.execution.environment_per_run import RunObservers
 from meshkit_chaos.journal import events as ev
 from meshkit_chaos.json_codec import encode
 from meshkit_chaos.judge.verdict import Verdict

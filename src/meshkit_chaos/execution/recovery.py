@@ -9,12 +9,12 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Final
 
-from meshkit_chaos.campaign.campaign import RUNS
 from meshkit_chaos.campaign.invocation_log import LOG, InvocationStarted, read_invocation_log
-from meshkit_chaos.campaign.results import find_dirty_runs
+from meshkit_chaos.campaign.result_loader import find_dirty_runs
+from meshkit_chaos.campaign.scenario_loop import RUNS
 from meshkit_chaos.clock import SystemClock, boot_id
-from meshkit_chaos.environments.registry import environment_folder, list_environment_ids
-from meshkit_chaos.environments.state import (
+from meshkit_chaos.environments.persistent_registry import environment_folder, list_environment_ids
+from meshkit_chaos.environments.state_directory import (
     STATE,
     OpenRun,
     Quarantine,
@@ -32,11 +32,11 @@ from meshkit_chaos.errors import (
     JournalDamaged,
     UsageError,
 )
-from meshkit_chaos.execution.persistent_run_target import attach_environment, retry_while_busy
+from meshkit_chaos.execution.persistent_environment_runs import attach_environment, retry_while_busy
 from meshkit_chaos.journal import events as ev
-from meshkit_chaos.journal.record import fault_windows
+from meshkit_chaos.journal.run_record import fault_windows
 from meshkit_chaos.journal.store import JOURNAL
-from meshkit_chaos.judge.environment_state import determine_environment_state
+from meshkit_chaos.judge.final_environment_state import determine_environment_state
 from meshkit_chaos.logs import logger
 from meshkit_chaos.run.recovery import RecoveryOptions, RecoveryResult, is_cleaned_up, is_pending_run, read_events, undo_run
 from meshkit_chaos.run.recovery_without_journal import accept_current_state, recover_without_journal

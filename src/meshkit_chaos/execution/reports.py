@@ -9,8 +9,8 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from meshkit_chaos.campaign.campaign import VERDICT, write_derived, write_verdict
-from meshkit_chaos.campaign.results import Results, read_results
+from meshkit_chaos.campaign.result_loader import Results, read_results
+from meshkit_chaos.campaign.scenario_loop import VERDICT, write_derived, write_verdict
 from meshkit_chaos.environments.member_logs import LOGS
 from meshkit_chaos.environments.secrets import NULL_REDACTOR, Redactor
 from meshkit_chaos.exit_status import defer_internal_error

@@ -15,7 +15,7 @@ from meshkit_chaos.logs import logger
 from meshkit_chaos.report.scenario_test_results import ScenarioTestReport
 from meshkit_chaos.scenario.environment import EnvironmentDescription
 from meshkit_chaos.scenario.model import Scenario, ScenarioFile
-from meshkit_chaos.scenario.simulated_world import ScenarioTest, TestFile
+from meshkit_chaos.scenario.scenario_test_model import ScenarioTest, TestFile
 
 _RAM_DISK: Final = Path("/dev/shm")  # noqa: S108  # test records are temporary, so avoid disk syncs
 
@@ -37,7 +37,7 @@ class LoadedTestFile:
 
 def load_test_file(file: Path) -> LoadedTestFile:
     """Load a test file, its scenarios and their environment. Raises DocumentError with the problems of all three files."""
-    from meshkit_chaos.scenario.load_tests import load_tests  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.scenario.test_file_loader import load_tests  # noqa: PLC0415  # start-up time
 
     if not file.is_file():
         raise UsageError(f"the test file {file} does not exist", hint="`meshkit-chaos init` and `meshkit-chaos new` create one")
@@ -93,7 +93,7 @@ def run_test_file(test_file: LoadedTestFile, *, strict: bool) -> ScenarioTestRep
 
 def _pair_tests_with_scenarios(test_file: LoadedTestFile) -> Iterator[tuple[ScenarioTest, Scenario]]:
     """Yield each test with each scenario that it applies to, in file order."""
-    from meshkit_chaos.scenario.load_tests import scenarios_under_test  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.scenario.test_file_loader import scenarios_under_test  # noqa: PLC0415  # start-up time
 
     for test in test_file.tests.tests:
         scenarios = scenarios_under_test(test, test_file.scenarios.scenarios)

@@ -7,13 +7,13 @@ from contextlib import closing
 from dataclasses import dataclass
 from pathlib import Path
 
-from meshkit_chaos.campaign.campaign import Campaign, RunExecutor
 from meshkit_chaos.campaign.failure_statistics import SequentialTest
+from meshkit_chaos.campaign.scenario_loop import Campaign, RunExecutor
 from meshkit_chaos.campaign.scenario_shrinker import ShrinkConfig, ShrinkOutcome, shrink
 from meshkit_chaos.campaign.shrink_attempts import ShrinkAttempts
 from meshkit_chaos.errors import CannotRun, UsageError
+from meshkit_chaos.execution.environment_per_run import RunTarget
 from meshkit_chaos.execution.invocation import hold_environment_lease
-from meshkit_chaos.execution.run_targets import RunTarget
 from meshkit_chaos.journal import events as ev
 from meshkit_chaos.judge.verdict import Verdict
 from meshkit_chaos.logs import add_redactor, logger
@@ -104,7 +104,7 @@ def read_failed_run(run_dir: Path, objective: str | None) -> FailedRun:
     Raises UsageError if the run did not miss that objective, or missed none.
     """
     from meshkit_chaos.journal.record_reader import read_record  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.judge.judge import judge  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.judge.run_evaluation import judge  # noqa: PLC0415  # start-up time
 
     record = read_record(run_dir)
     verdict = judge(record)
@@ -123,7 +123,7 @@ def read_failed_run(run_dir: Path, objective: str | None) -> FailedRun:
 
 def _list_missed_objectives(verdict: Verdict) -> list[str]:
     """Return the ids of the objectives that failed in a run."""
-    from meshkit_chaos.judge.repeat_decision import objective_verdicts  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.judge.repeated_run_verdicts import objective_verdicts  # noqa: PLC0415  # start-up time
 
     return [name for name, result in objective_verdicts(verdict).items() if result == "fail"]
 
@@ -171,8 +171,8 @@ def find_recorded_environment(started: ev.RunStarted) -> str:
 
 def _open_target(file: Path, environment: str, variables: dict[str, str], *, allow_commands: bool) -> RunTarget:
     """Open the environment for a scenario file as a run target, without progress output and without waiting."""
+    from meshkit_chaos.execution.environment_per_run import RunObservers  # noqa: PLC0415  # start-up time
     from meshkit_chaos.execution.invocation import open_run_target  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.execution.run_targets import RunObservers  # noqa: PLC0415  # start-up time
     from meshkit_chaos.slo import Duration  # noqa: PLC0415  # start-up time
 
     return open_run_target(file, environment, variables, RunObservers(), wait=Duration(0), allow_commands=allow_commands)[0]
@@ -290,8 +290,8 @@ def _build_campaign(failed: FailedRun, run_target: RunTarget, out: Path, execute
 
     It reuses the failed run's seed and injection offset, so that only the system under test varies.
     """
-    from meshkit_chaos.campaign.campaign import Campaign  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.execution.run_targets import compute_environment_class  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.campaign.scenario_loop import Campaign  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.execution.environment_per_run import compute_environment_class  # noqa: PLC0415  # start-up time
 
     return Campaign(
         out=out,

@@ -19,7 +19,7 @@ from meshkit_chaos.faults.clocks import CLOCK_FAULTS
 from meshkit_chaos.faults.custom_actions import NAMED_FAULTS
 from meshkit_chaos.faults.definition import Fault
 from meshkit_chaos.faults.network import NETWORK_FAULTS
-from meshkit_chaos.faults.processes import PROCESS_FAULTS
+from meshkit_chaos.faults.process_faults import PROCESS_FAULTS
 from meshkit_chaos.faults.resource_pressure import PRESSURE_FAULTS
 
 BUILT_IN_FAULTS: Final[Mapping[str, Fault]] = MappingProxyType(

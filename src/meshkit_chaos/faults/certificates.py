@@ -11,7 +11,7 @@ from meshkit_chaos.faults.condition_builders import (
     make_condition_revert,
 )
 from meshkit_chaos.faults.definition import Aim, Fault
-from meshkit_chaos.faults.figures import Figure
+from meshkit_chaos.faults.measurement_names import Figure
 from meshkit_chaos.faults.member_conditions import CertificateVariant, OtherCertificate, Reading
 from meshkit_chaos.faults.parameters import Parameter
 from meshkit_chaos.slo import Duration

@@ -6,7 +6,7 @@ from typing import Final
 
 from meshkit_chaos.faults.condition_builders import make_condition_effect, make_condition_inject, make_condition_revert
 from meshkit_chaos.faults.definition import Aim, Fault
-from meshkit_chaos.faults.figures import Figure
+from meshkit_chaos.faults.measurement_names import Figure
 from meshkit_chaos.faults.member_conditions import MovedClock, Reading
 from meshkit_chaos.faults.parameters import Parameter
 

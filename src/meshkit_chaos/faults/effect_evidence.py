@@ -15,7 +15,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from meshkit_chaos.faults.definition import Aim, Fault, States
-from meshkit_chaos.faults.figures import Figure
+from meshkit_chaos.faults.measurement_names import Figure
 from meshkit_chaos.faults.member_actions import Impose, Shape
 from meshkit_chaos.faults.member_conditions import Condition, may_be_stricter
 

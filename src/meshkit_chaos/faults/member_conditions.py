@@ -11,7 +11,7 @@ from typing import Final, Literal, cast, get_args
 
 from msgspec import Struct
 
-from meshkit_chaos.faults.figures import Figure
+from meshkit_chaos.faults.measurement_names import Figure
 from meshkit_chaos.slo.quantities import Duration
 
 ConditionName = Literal[

@@ -8,14 +8,14 @@ from msgspec import Struct
 
 from meshkit_chaos.gate.branch_scenarios import restrict_to_branch
 from meshkit_chaos.gate.decision import BLOCKED, Decision
-from meshkit_chaos.gate.evidence import gather_evidence
+from meshkit_chaos.gate.evidence_collection import gather_evidence
 from meshkit_chaos.gate.policy import Policy
 from meshkit_chaos.gate.policy_evaluation import decide
 from meshkit_chaos.gate.relaxed_scenarios import ScenarioSources
 from meshkit_chaos.gate.release_candidate import Subject
-from meshkit_chaos.history.cluster_results import build_labels, cluster_of, is_same_fanout
 from meshkit_chaos.history.data_model import HistoryReader, PastInvocation, ResultQuery
 from meshkit_chaos.history.in_memory import HistoryAsOf
+from meshkit_chaos.history.results_by_cluster import build_labels, cluster_of, is_same_fanout
 from meshkit_chaos.text_formatting import format_count
 
 

@@ -16,9 +16,9 @@ from meshkit_chaos.gate.exact_statistics import fisher_min_p_value
 from meshkit_chaos.gate.policy import MAX_BASELINE_RUNS, Regression
 from meshkit_chaos.gate.release_comparison import candidate_sample, compare_with_releases, group_releases
 from meshkit_chaos.gate.required_scenario import RequiredScenario
-from meshkit_chaos.history.cluster_results import group_by_cluster
 from meshkit_chaos.history.data_model import PastScenario
 from meshkit_chaos.history.injection_windows import distinct_windows, filter_by_window
+from meshkit_chaos.history.results_by_cluster import group_by_cluster
 from meshkit_chaos.slo import Ratio
 from meshkit_chaos.text_formatting import format_count, format_duration
 

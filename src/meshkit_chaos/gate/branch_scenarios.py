@@ -14,7 +14,7 @@ from typing import Final
 
 from msgspec import structs
 
-from meshkit_chaos.gate.evidence import Evidence, SelectedScenarios, tested_branches
+from meshkit_chaos.gate.evidence_collection import Evidence, SelectedScenarios, tested_branches
 from meshkit_chaos.gate.policy import Policy
 from meshkit_chaos.gate.relaxed_scenarios import ScenarioSources
 from meshkit_chaos.gate.release_candidate import Subject

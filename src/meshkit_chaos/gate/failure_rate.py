@@ -9,7 +9,8 @@ from msgspec import structs
 
 from meshkit_chaos.clock import format_utc_minute
 from meshkit_chaos.gate.decision import PASSING_CODES, Item
-from meshkit_chaos.gate.fix_confirmation import (
+from meshkit_chaos.gate.failed_night_counts import first_night_start, tally_nights
+from meshkit_chaos.gate.intermittent_failure_fixes import (
     DEFAULT_FAILURE_LIMIT,
     REQUIRED_PASSES,
     apply_current_limits,
@@ -17,7 +18,6 @@ from meshkit_chaos.gate.fix_confirmation import (
     last_failure_window,
     results_with_offsets,
 )
-from meshkit_chaos.gate.night_counts import first_night_start, tally_nights
 from meshkit_chaos.gate.override_validation import OverrideRejection, accepts_failed_nights, find_runs_to_accept
 from meshkit_chaos.gate.overrides import Override
 from meshkit_chaos.gate.policy import FailureLimit, Policy
@@ -25,8 +25,8 @@ from meshkit_chaos.gate.release_candidate import Subject
 from meshkit_chaos.gate.remedy_commands import nights_override_command, spread_rerun_command
 from meshkit_chaos.gate.required_scenario import RequiredScenario, describe_pass, make_item
 from meshkit_chaos.gate.scenario_selection import group_by_file
-from meshkit_chaos.history.cluster_results import cluster_of
 from meshkit_chaos.history.data_model import PastScenario
+from meshkit_chaos.history.results_by_cluster import cluster_of
 from meshkit_chaos.text_formatting import format_count
 
 _ONE_NIGHT_NS = 86_400 * 10**9

@@ -12,7 +12,7 @@ from typing import Annotated, Any, Final, Literal
 
 from pydantic_core import PydanticCustomError
 
-from meshkit_chaos.config.annotations import Field, JsonSchemaType, PlainValidator, model_validator
+from meshkit_chaos.config.field_annotations import Field, JsonSchemaType, PlainValidator, model_validator
 from meshkit_chaos.config.field_defaults import as_list_field
 from meshkit_chaos.config.field_types import (
     DurationOrZero,

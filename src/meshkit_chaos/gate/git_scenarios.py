@@ -13,10 +13,10 @@ from typing import Final
 from msgspec import structs
 
 from meshkit_chaos.gate.git_commits import full_hash
-from meshkit_chaos.gate.limit_source import LimitSource, find_limit_source
+from meshkit_chaos.gate.limits_commit_selection import LimitSource, find_limit_source
 from meshkit_chaos.gate.policy import Policy
 from meshkit_chaos.gate.relaxed_scenarios import CommittedScenario
-from meshkit_chaos.gate.restore_plan import RestorePlanner
+from meshkit_chaos.gate.retest_checkout_files import RestorePlanner
 from meshkit_chaos.gate.scenario_files import DefinedScenario, ScenarioFiles, UnknownLimits, closest_definition
 from meshkit_chaos.gate.scenario_selection import explicit_scenarios
 from meshkit_chaos.git import git_output, run_git

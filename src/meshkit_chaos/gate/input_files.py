@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from meshkit_chaos.gate.overrides import Overrides
     from meshkit_chaos.gate.policy import Policy
     from meshkit_chaos.gate.relaxed_scenarios import ScenarioSources
-    from meshkit_chaos.history.repository import History
+    from meshkit_chaos.history.history_store import History
     from meshkit_chaos.history.sqlite_reader import ReadOnlyHistory
 
 _MINIMAL_POLICY: Final = '{version: 1, match: commit, requirements: [{id: all, scenarios: ["*"]}]}'
@@ -35,7 +35,7 @@ def read_policy(file: Path, ref: str | None) -> Policy:
     """
     from msgspec import structs  # noqa: PLC0415  # start-up time
 
-    from meshkit_chaos.gate.limit_source import find_policy_branch  # noqa: PLC0415  # starts git
+    from meshkit_chaos.gate.limits_commit_selection import find_policy_branch  # noqa: PLC0415  # starts git
     from meshkit_chaos.gate.policy_loader import load_policy  # noqa: PLC0415  # start-up time
 
     if ref is None and not _may_exist(file):
@@ -156,7 +156,7 @@ def build_scenario_sources(
     ``ref``, the build's own commit determines which scenarios are required, and the history determines their objectives.
     """
     from meshkit_chaos.gate.git_scenarios import GitScenarios  # noqa: PLC0415  # starts git
-    from meshkit_chaos.gate.limit_source import unfetched_commit  # noqa: PLC0415  # starts git
+    from meshkit_chaos.gate.limits_commit_selection import unfetched_commit  # noqa: PLC0415  # starts git
     from meshkit_chaos.gate.relaxed_scenarios import ScenarioSources  # noqa: PLC0415  # start-up time
     from meshkit_chaos.history.recorded_scenarios import load_recorded_scenarios  # noqa: PLC0415  # start-up time
 

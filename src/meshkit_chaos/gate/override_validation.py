@@ -19,8 +19,8 @@ from meshkit_chaos.gate.policy import FailureLimit
 from meshkit_chaos.gate.release_candidate import Subject
 from meshkit_chaos.gate.release_comparison import find_objective
 from meshkit_chaos.gate.scenario_strictness import RelaxedScenario
-from meshkit_chaos.history.cluster_results import cluster_of
 from meshkit_chaos.history.data_model import PastObjective, PastRun, PastScenario
+from meshkit_chaos.history.results_by_cluster import cluster_of
 
 REVOKED_PREFIX = "it was revoked by "
 _ACCEPTABLE_VERDICTS = ("fail", "inconclusive")

@@ -23,7 +23,7 @@ from meshkit_chaos.gate.decision import (
     ItemCode,
     OverrideUse,
 )
-from meshkit_chaos.gate.evidence import Evidence, SelectedScenarios, tested_branches
+from meshkit_chaos.gate.evidence_collection import Evidence, SelectedScenarios, tested_branches
 from meshkit_chaos.gate.failure_rate import check_remaining_allowance, effective_failure_limit, find_failed_nights
 from meshkit_chaos.gate.override_renewals import count_renewals_across_renames, needs_second_approver
 from meshkit_chaos.gate.override_validation import (
@@ -41,10 +41,10 @@ from meshkit_chaos.gate.release_candidate import Subject
 from meshkit_chaos.gate.required_scenario import RequiredScenario, build_required_scenario
 from meshkit_chaos.gate.scenario_evaluation import evaluate_scenario
 from meshkit_chaos.gate.scenario_selection import selects_by_filter
-from meshkit_chaos.history.cluster_results import cluster_of
 from meshkit_chaos.history.data_model import RunContext
 from meshkit_chaos.history.rerun_commands import format_run_command, subject_options
-from meshkit_chaos.scenario.names import have_common_name
+from meshkit_chaos.history.results_by_cluster import cluster_of
+from meshkit_chaos.scenario.name_comparison import have_common_name
 from meshkit_chaos.slo import Duration
 from meshkit_chaos.text_formatting import format_count, format_list, format_share
 

@@ -53,7 +53,7 @@ from meshkit_chaos.gate.policy import (
     Regression,
     Requirement,
 )
-from meshkit_chaos.scenario.lint.label_names import ScenarioLabels, lint_similar_name
+from meshkit_chaos.scenario.lint.similar_names import ScenarioLabels, lint_similar_name
 
 _RECORDED_CLASS: Final = re.compile(r"-[0-9a-f]{8}$")
 

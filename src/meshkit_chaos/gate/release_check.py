@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Final
 
 from msgspec import Struct, structs
 
-from meshkit_chaos.campaign.ci_run import ci_run_url
+from meshkit_chaos.campaign.ci_run_url import ci_run_url
 from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.errors import ChaosError, UsageError
 from meshkit_chaos.gate.input_files import build_scenario_sources, read_overrides_at, with_review_status
@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from meshkit_chaos.gate.release_candidate import Subject
     from meshkit_chaos.history.data_model import HistoryReader
     from meshkit_chaos.history.file_store import Store
-    from meshkit_chaos.history.repository import History
+    from meshkit_chaos.history.history_store import History
     from meshkit_chaos.history.sqlite_reader import ReadOnlyHistory
 
 _WORKING_TREE_NOTE: Final = (
@@ -66,12 +66,12 @@ class Gate(Struct, frozen=True, kw_only=True):
         here from git and the log. The gate stays closed if its log was altered.
         """
         from meshkit_chaos.gate.decision import UNPROVEN  # noqa: PLC0415  # start-up time
-        from meshkit_chaos.gate.decision_pipeline import evaluate_gate  # noqa: PLC0415  # start-up time
+        from meshkit_chaos.gate.decision_steps import evaluate_gate  # noqa: PLC0415  # start-up time
         from meshkit_chaos.gate.git_commits import with_git_details  # noqa: PLC0415  # starts git
-        from meshkit_chaos.gate.limit_source import locate_in_branches  # noqa: PLC0415  # starts git
+        from meshkit_chaos.gate.limits_commit_selection import locate_in_branches  # noqa: PLC0415  # starts git
         from meshkit_chaos.gate.override_merge_advice import with_releasable_commit  # noqa: PLC0415  # starts git
         from meshkit_chaos.gate.override_signatures import check_signatures  # noqa: PLC0415  # start-up time
-        from meshkit_chaos.gate.stale_index import apply_unindexed_files, find_unindexed_files  # noqa: PLC0415  # start-up time
+        from meshkit_chaos.gate.stale_index_check import apply_unindexed_files, find_unindexed_files  # noqa: PLC0415  # start-up time
 
         log, missing = self._verify_log(), find_unindexed_files(history, history.store)
         checked = check_signatures(file.entries, self.signers) if self.signers else ()

@@ -8,17 +8,17 @@ from itertools import chain
 
 from msgspec import structs
 
-from meshkit_chaos.gate.attributed_failures import AttributedFailure
 from meshkit_chaos.gate.decision import Item, ItemCode
-from meshkit_chaos.gate.evidence import Evidence
+from meshkit_chaos.gate.evidence_collection import Evidence
+from meshkit_chaos.gate.indirect_failures import AttributedFailure
 from meshkit_chaos.gate.overrides import Override
 from meshkit_chaos.gate.policy import Requirement
 from meshkit_chaos.gate.release_candidate import Subject
 from meshkit_chaos.gate.scenario_files import DefinedScenario
 from meshkit_chaos.gate.scenario_selection import in_required_class
 from meshkit_chaos.gate.scenario_strictness import RelaxedScenario
-from meshkit_chaos.history.cluster_results import cluster_of
 from meshkit_chaos.history.data_model import DEFAULT_FILE, PastInvocation, PastRun, PastScenario
+from meshkit_chaos.history.results_by_cluster import cluster_of
 from meshkit_chaos.judge.verdict import VerdictName
 
 

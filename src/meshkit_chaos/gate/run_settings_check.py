@@ -14,7 +14,7 @@ from itertools import chain
 from msgspec import structs
 
 from meshkit_chaos.gate.environment_changes import CLASS_KEY, METRIC_NAMES_KEY, changed_settings, runs_same_programs
-from meshkit_chaos.gate.evidence import Evidence
+from meshkit_chaos.gate.evidence_collection import Evidence
 from meshkit_chaos.gate.policy import Policy
 from meshkit_chaos.gate.relaxed_scenarios import ScenarioSources
 from meshkit_chaos.gate.scenario_files import DefinedScenario

@@ -9,7 +9,7 @@ from meshkit_chaos.gate.overrides import is_glob
 from meshkit_chaos.gate.policy import SEVERITIES, Policy, Requirement
 from meshkit_chaos.gate.scenario_files import DefinedScenario
 from meshkit_chaos.history.data_model import PastScenario
-from meshkit_chaos.scenario.names import have_common_name
+from meshkit_chaos.scenario.name_comparison import have_common_name
 
 
 def explicit_scenarios(requirement: Requirement) -> tuple[str, ...]:

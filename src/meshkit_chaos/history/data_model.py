@@ -13,7 +13,7 @@ from typing import Final, Protocol
 
 from msgspec import Struct, structs
 
-from meshkit_chaos.journal.binary_facts import BinaryFacts, is_simulated
+from meshkit_chaos.journal.executable_info import BinaryFacts, is_simulated
 from meshkit_chaos.judge.verdict import EnvironmentName, OutcomeName, VerdictName
 from meshkit_chaos.scenario.environment import EnvironmentDescription
 from meshkit_chaos.scenario.model import Scenario

@@ -22,7 +22,7 @@ from sqlalchemy.exc import DBAPIError, OperationalError, SQLAlchemyError
 from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.errors import HistoryProblem
 from meshkit_chaos.history import optional_tables
-from meshkit_chaos.history.change_triggers import create_change_triggers
+from meshkit_chaos.history.change_tracking_triggers import create_change_triggers
 from meshkit_chaos.history.connection_liveness import replace_dead_connections
 from meshkit_chaos.history.index_tables import metadata
 from meshkit_chaos.history.outage_retry import NO_RETRY, HistoryAway, Retry

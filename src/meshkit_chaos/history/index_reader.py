@@ -9,11 +9,11 @@ from typing import Any, Final, Protocol
 
 from meshkit_chaos.history import raw_sql, schema_info
 from meshkit_chaos.history.data_model import HistoryReader, PastInvocation, PastScenario, ResultOutline, ResultQuery
-from meshkit_chaos.history.delivery_records import DeliveryRecord, delivery_from_row
+from meshkit_chaos.history.notification_records import DeliveryRecord, delivery_from_row
 from meshkit_chaos.history.raw_sql import AnyConnection
 from meshkit_chaos.history.result_queries import batches, load_full_results, select_invocation_rows, select_result_rows
 from meshkit_chaos.history.row_mapping import invocation_from_row, result_from_row
-from meshkit_chaos.journal.binary_facts import SIMULATED
+from meshkit_chaos.journal.executable_info import SIMULATED
 from meshkit_chaos.json_codec import convert
 
 SIMULATED_BINARIES: Final = f'%:"{SIMULATED}"%'

@@ -11,9 +11,9 @@ from typing import Final
 
 from msgspec import structs
 
-from meshkit_chaos.history.cluster_results import cluster_of
 from meshkit_chaos.history.data_model import PastRun, PastScenario
-from meshkit_chaos.judge.offset_coverage import build_coverage
+from meshkit_chaos.history.results_by_cluster import cluster_of
+from meshkit_chaos.judge.injection_offset_coverage import build_coverage
 from meshkit_chaos.judge.verdict import Strike, Strikes
 from meshkit_chaos.text_formatting import format_count, format_duration
 

@@ -16,14 +16,21 @@ from sqlalchemy.engine import Connection
 
 from meshkit_chaos.errors import ChaosError
 from meshkit_chaos.history import index_writes
-from meshkit_chaos.history.delivery_records import is_delivery, read_delivery
-from meshkit_chaos.history.evidence_bundles import parse_bundle_name, unpack_bundle
+from meshkit_chaos.history.evidence_archives import parse_bundle_name, unpack_bundle
 from meshkit_chaos.history.evidence_files import digest, is_continuation
 from meshkit_chaos.history.file_store import blob_name
+from meshkit_chaos.history.history_store import (
+    DocumentRenderer,
+    EvaluatedBundle,
+    History,
+    index_bundle,
+    no_documents,
+    read_bundle,
+)
 from meshkit_chaos.history.index_comparison import IndexDifference, compare_with_index
-from meshkit_chaos.history.invalidation_marks import is_mark, read_mark
 from meshkit_chaos.history.member_logs import bundle_of_logs, unpack_logs
-from meshkit_chaos.history.repository import DocumentRenderer, EvaluatedBundle, History, index_bundle, no_documents, read_bundle
+from meshkit_chaos.history.notification_records import is_delivery, read_delivery
+from meshkit_chaos.history.run_invalidations import is_mark, read_mark
 from meshkit_chaos.json_codec import decode
 from meshkit_chaos.judge.verdict import InvocationVerdict
 

@@ -22,7 +22,7 @@ from msgspec import Struct
 
 from meshkit_chaos.errors import HistoryProblem
 from meshkit_chaos.history.database import Database
-from meshkit_chaos.history.evidence_bundles import BundleName, build_tar, decompress_limited, parse_bundle_name, read_tar_files
+from meshkit_chaos.history.evidence_archives import BundleName, build_tar, decompress_limited, parse_bundle_name, read_tar_files
 from meshkit_chaos.history.evidence_files import Evidence
 from meshkit_chaos.history.file_store import FileStore
 from meshkit_chaos.history.index_writes import bundle_of

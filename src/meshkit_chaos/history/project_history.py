@@ -15,8 +15,8 @@ from meshkit_chaos.logs import logger
 from meshkit_chaos.slo import Duration
 
 if TYPE_CHECKING:
+    from meshkit_chaos.history.history_store import History
     from meshkit_chaos.history.outage_retry import Retry
-    from meshkit_chaos.history.repository import History
     from meshkit_chaos.history.sqlite_reader import ReadOnlyHistory
 
 DEFAULT_HISTORY: Final = "chaos-history"
@@ -36,8 +36,8 @@ def open_history(
     With ``make``, a missing history is created. Raises HistoryProblem (exit code 2) if the history is missing or unusable, and
     UsageError (exit code 4) if the location is invalid.
     """
-    from meshkit_chaos.history.locations import open_history_at  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.history.lost_index import check_index_not_lost  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.history.location_parser import open_history_at  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.history.missing_index_check import check_index_not_lost  # noqa: PLC0415  # start-up time
 
     if not rebuilding:
         check_index_not_lost(Path(location))
@@ -65,8 +65,8 @@ def open_project_history(location: str, *, artifacts: str | None, name: str) -> 
 
 def read_history(location: str, *, artifacts: str | None) -> AbstractContextManager[History | ReadOnlyHistory]:
     """Open the current project's history for one short read-only use, which starts faster than ``open_history``."""
-    from meshkit_chaos.history.locations import open_history_for_reading  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.history.lost_index import check_index_not_lost  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.history.location_parser import open_history_for_reading  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.history.missing_index_check import check_index_not_lost  # noqa: PLC0415  # start-up time
 
     check_index_not_lost(Path(location))
     return open_history_for_reading(

@@ -8,7 +8,7 @@ from typing import Final
 from meshkit_chaos.campaign.invocation_log import InvocationStarted
 from meshkit_chaos.errors import HistoryProblem
 from meshkit_chaos.history.data_model import RecordedScenarios
-from meshkit_chaos.history.evidence_bundles import unpack_bundle
+from meshkit_chaos.history.evidence_archives import unpack_bundle
 from meshkit_chaos.history.evidence_files import INVOCATION_LOG
 from meshkit_chaos.history.file_store import Store
 from meshkit_chaos.history.index_reader import IndexReader

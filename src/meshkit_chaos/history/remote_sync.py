@@ -11,13 +11,13 @@ from dataclasses import dataclass
 from typing import Final
 
 from meshkit_chaos.errors import ChaosError
-from meshkit_chaos.history.decision_files import decided_at, verify_decision_file
-from meshkit_chaos.history.delivery_records import is_delivery, read_delivery
-from meshkit_chaos.history.evidence_bundles import parse_bundle_name
+from meshkit_chaos.history.evidence_archives import parse_bundle_name
 from meshkit_chaos.history.file_store import FileStore
-from meshkit_chaos.history.invalidation_marks import is_mark
+from meshkit_chaos.history.gate_decision_files import decided_at, verify_decision_file
+from meshkit_chaos.history.history_store import DocumentRenderer, History, no_documents
 from meshkit_chaos.history.member_logs import bundle_of_logs, log_archive_name
-from meshkit_chaos.history.repository import DocumentRenderer, History, no_documents
+from meshkit_chaos.history.notification_records import is_delivery, read_delivery
+from meshkit_chaos.history.run_invalidations import is_mark
 from meshkit_chaos.history.unindexed_files import unindexed_bundles
 
 _BATCH_BYTES: Final = 64 * 2**20

@@ -13,14 +13,14 @@ import msgspec
 from msgspec import structs
 
 from meshkit_chaos.campaign.invocation_log import InvocationStarted
-from meshkit_chaos.campaign.results import Results
+from meshkit_chaos.campaign.result_loader import Results
 from meshkit_chaos.history.data_model import PastInvocation, PastObjective, PastRun, PastScenario, RunContext
 from meshkit_chaos.journal import events as ev
-from meshkit_chaos.journal.binary_facts import BinaryFacts
-from meshkit_chaos.journal.record import Record
+from meshkit_chaos.journal.executable_info import BinaryFacts
+from meshkit_chaos.journal.run_record import Record
 from meshkit_chaos.json_codec import encode
 from meshkit_chaos.judge.invocation_verdict import worst_environment_state
-from meshkit_chaos.judge.repeat_decision import objective_verdicts
+from meshkit_chaos.judge.repeated_run_verdicts import objective_verdicts
 from meshkit_chaos.judge.verdict import Finding, Repetition, Verdict, VerdictName
 from meshkit_chaos.slo import Duration
 

@@ -13,13 +13,13 @@ import sqlalchemy as sa
 
 from meshkit_chaos.history import index_tables as t
 from meshkit_chaos.history import index_writes
-from meshkit_chaos.history.decision_files import decided_at, decision_names, used_override
-from meshkit_chaos.history.delivery_records import DeliveryRecord, encode_delivery, is_delivery
-from meshkit_chaos.history.evidence_bundles import parse_bundle_name, unpack_bundle
+from meshkit_chaos.history.evidence_archives import parse_bundle_name, unpack_bundle
 from meshkit_chaos.history.evidence_files import is_continuation
+from meshkit_chaos.history.gate_decision_files import decided_at, decision_names, used_override
+from meshkit_chaos.history.history_store import History
 from meshkit_chaos.history.index_reader import load_invocation
 from meshkit_chaos.history.member_logs import bundle_of_logs, log_archive_name
-from meshkit_chaos.history.repository import History
+from meshkit_chaos.history.notification_records import DeliveryRecord, encode_delivery, is_delivery
 from meshkit_chaos.history.result_queries import batches
 from meshkit_chaos.history.retention_rules import RetentionDecision, RetentionRules, decide_retention
 from meshkit_chaos.slo import Duration

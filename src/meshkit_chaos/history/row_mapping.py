@@ -10,7 +10,7 @@ import msgspec
 from msgspec import structs
 
 from meshkit_chaos.history.data_model import PastInvocation, PastObjective, PastRun, PastScenario, RunContext
-from meshkit_chaos.journal.binary_facts import BinaryFacts
+from meshkit_chaos.journal.executable_info import BinaryFacts
 from meshkit_chaos.json_codec import encode
 
 Row = dict[str, Any]

@@ -6,11 +6,11 @@ This happens after a restore, with a new database next to an old bucket, after a
 from __future__ import annotations
 
 from meshkit_chaos.errors import HistoryProblem
-from meshkit_chaos.history.evidence_bundles import parse_bundle_name, unpack_bundle
+from meshkit_chaos.history.evidence_archives import parse_bundle_name, unpack_bundle
 from meshkit_chaos.history.evidence_files import is_continuation
 from meshkit_chaos.history.file_store import Store
 from meshkit_chaos.history.index_reader import IndexReader
-from meshkit_chaos.history.invalidation_marks import parse_mark_id
+from meshkit_chaos.history.run_invalidations import parse_mark_id
 
 
 def unindexed_bundles(index: IndexReader, store: Store) -> list[str]:

@@ -32,7 +32,7 @@ from meshkit_chaos.indicators.round_completeness import (
     restarted_during,
     unavailable_during,
 )
-from meshkit_chaos.journal.record import FaultWindow
+from meshkit_chaos.journal.run_record import FaultWindow
 from meshkit_chaos.journal.samples import Round
 from meshkit_chaos.promql import (
     EvaluationError,

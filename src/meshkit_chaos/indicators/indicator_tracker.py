@@ -17,7 +17,6 @@ from typing import Final, NamedTuple, Protocol
 from msgspec import Struct
 from msgspec.structs import replace
 
-from meshkit_chaos.indicators.assessment import Assessment, Assessor, fires_despite_failed_scrapes
 from meshkit_chaos.indicators.counter_increases import CounterSpan, CounterTracker
 from meshkit_chaos.indicators.duplicate_targets import DuplicateTargets
 from meshkit_chaos.indicators.journal_facts import JournalFacts
@@ -27,15 +26,16 @@ from meshkit_chaos.indicators.probe_uncertainty import (
     describe_failed_checks,
     value_despite_missing_results,
 )
-from meshkit_chaos.indicators.promql_corrections import assess_with_corrections, may_need_corrections
+from meshkit_chaos.indicators.promql_blind_spots import assess_with_corrections, may_need_corrections
 from meshkit_chaos.indicators.query_sources import SCRAPE, find_query_sources, primary_source, source_of_series
 from meshkit_chaos.indicators.range_gaps import RangeGaps, find_lookbacks
 from meshkit_chaos.indicators.recording_rule_age import RuleAge
 from meshkit_chaos.indicators.round_completeness import ExportTracker, expected_absent_members, explain_incomplete_round
 from meshkit_chaos.indicators.sample_age import SampleAge
+from meshkit_chaos.indicators.threshold_evaluation import Assessment, Assessor, fires_despite_failed_scrapes
 from meshkit_chaos.journal.samples import Round, Samples
 from meshkit_chaos.promql import Evaluator, Labels, PromQLError, SeriesLike, Storage, parse
-from meshkit_chaos.promql.label_view import PrometheusView
+from meshkit_chaos.promql.label_translation import PrometheusView
 from meshkit_chaos.slo import Band, Duration, Goodness, Indicator, Probe
 
 _MAX_MISSED_ROUNDS: Final = 3

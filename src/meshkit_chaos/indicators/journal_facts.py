@@ -14,9 +14,9 @@ from typing import Final
 from msgspec.structs import replace
 
 from meshkit_chaos.journal import events as ev
-from meshkit_chaos.journal.record import FaultWindow, update_fault_windows
+from meshkit_chaos.journal.run_record import FaultWindow, update_fault_windows
 from meshkit_chaos.promql import EvaluationSettings
-from meshkit_chaos.promql.label_view import ScrapeConfig
+from meshkit_chaos.promql.label_translation import ScrapeConfig
 from meshkit_chaos.scenario.scrape_labels import scrape_config_of
 
 _NEVER: Final = 2**63

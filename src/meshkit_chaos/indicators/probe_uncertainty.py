@@ -7,8 +7,8 @@ from collections.abc import Callable, Sequence
 from statistics import fmean
 from typing import Final
 
-from meshkit_chaos.indicators.assessment import Assessor
 from meshkit_chaos.indicators.round_completeness import format_by_cause
+from meshkit_chaos.indicators.threshold_evaluation import Assessor
 from meshkit_chaos.journal.samples import Round
 from meshkit_chaos.promql import EvaluationSettings, Evaluator, Storage, label, parse
 from meshkit_chaos.promql.series_selection import latest_sample

@@ -9,7 +9,7 @@ from collections.abc import Container, Iterable, Iterator, Mapping
 from typing import Final
 
 from meshkit_chaos.promql import Labels, PromQLError, Query, Selector, label, parse
-from meshkit_chaos.promql.label_view import RECORDED_LABELS
+from meshkit_chaos.promql.label_translation import RECORDED_LABELS
 from meshkit_chaos.slo import Indicator, Probe
 from meshkit_chaos.slo.probe import PROBE_SERIES
 

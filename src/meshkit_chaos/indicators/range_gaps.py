@@ -14,13 +14,13 @@ from dataclasses import dataclass, field
 from itertools import pairwise
 from typing import Final, NamedTuple
 
-from meshkit_chaos.indicators.assessment import Assessment, Assessor
 from meshkit_chaos.indicators.journal_facts import JournalFacts
 from meshkit_chaos.indicators.query_sources import source_of_series
 from meshkit_chaos.indicators.round_completeness import expected_absent_members, unavailable_during
+from meshkit_chaos.indicators.threshold_evaluation import Assessment, Assessor
 from meshkit_chaos.journal.samples import Round
 from meshkit_chaos.promql import EvaluationSettings, Evaluator, Labels, Selector, SeriesLike, Storage, is_stale, label
-from meshkit_chaos.promql.label_view import LabelView
+from meshkit_chaos.promql.label_translation import LabelView
 from meshkit_chaos.promql.required_metrics import COUNTER_SUFFIXES
 from meshkit_chaos.promql.series import Series
 from meshkit_chaos.promql.series_selection import Selection

@@ -8,7 +8,7 @@ from typing import Final
 from meshkit_chaos.faults import CATALOGUE, Start
 from meshkit_chaos.indicators.journal_facts import JournalFacts
 from meshkit_chaos.indicators.query_sources import SCRAPE
-from meshkit_chaos.journal.record import FaultWindow
+from meshkit_chaos.journal.run_record import FaultWindow
 from meshkit_chaos.journal.samples import Round
 from meshkit_chaos.promql import Evaluator, Export, Storage
 

@@ -11,7 +11,7 @@ from typing import Any, Final, Literal
 from msgspec import Struct
 
 from meshkit_chaos.faults import LeverCall, MemberState
-from meshkit_chaos.journal.binary_facts import BinaryFacts
+from meshkit_chaos.journal.executable_info import BinaryFacts
 from meshkit_chaos.plan.plan_graph import Plan
 from meshkit_chaos.slo import Goodness, PhaseName
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from meshkit_chaos.journal.events import ProblemNoted
-from meshkit_chaos.journal.record import ExcusedPeriod, Record
+from meshkit_chaos.journal.run_record import ExcusedPeriod, Record
 
 GATEWAY: Final = "the way to the members"
 """The ``where`` value of a ``problem.noted`` event that reports a gateway outage."""

@@ -9,7 +9,7 @@ from typing import Final
 
 from meshkit_chaos.errors import JournalDamaged
 from meshkit_chaos.journal import events as ev
-from meshkit_chaos.journal.record import Record
+from meshkit_chaos.journal.run_record import Record
 from meshkit_chaos.journal.sample_blocks import Block, decode_block, join_blocks
 from meshkit_chaos.journal.store import SAMPLES, read_journal
 

@@ -6,7 +6,7 @@ import contextlib
 from pathlib import Path
 
 from meshkit_chaos.journal import events as ev
-from meshkit_chaos.journal.record import Record
+from meshkit_chaos.journal.run_record import Record
 from meshkit_chaos.journal.store import JOURNAL, parse_lines
 
 

@@ -16,7 +16,7 @@ from typing import Final
 
 from msgspec import structs
 
-from meshkit_chaos.judge.repeat_decision import objective_verdicts
+from meshkit_chaos.judge.repeated_run_verdicts import objective_verdicts
 from meshkit_chaos.judge.verdict import Blame, FailureSource, Finding, Verdict
 from meshkit_chaos.text_formatting import format_count
 

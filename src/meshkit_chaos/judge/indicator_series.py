@@ -16,7 +16,7 @@ from msgspec.structs import replace
 from meshkit_chaos.indicators import SCRAPE, IndicatorPoint, IndicatorTracker, JournalFacts, describe_unrecorded, probes_by_name
 from meshkit_chaos.indicators.indicator_tracker import unknown_point
 from meshkit_chaos.journal import events as ev
-from meshkit_chaos.journal.record import Record
+from meshkit_chaos.journal.run_record import Record
 from meshkit_chaos.judge.recovery_time_estimator import Reading
 from meshkit_chaos.promql import EvaluationSettings, PromQLError, parse
 from meshkit_chaos.slo import Band, Indicator, IndicatorKind, Probe

@@ -5,7 +5,7 @@ from __future__ import annotations
 from msgspec.structs import replace
 
 from meshkit_chaos.journal import events as ev
-from meshkit_chaos.journal.record import FaultWindow, Record, fault_windows
+from meshkit_chaos.journal.run_record import FaultWindow, Record, fault_windows
 from meshkit_chaos.plan.plan_graph import OmittedFaultNode
 
 

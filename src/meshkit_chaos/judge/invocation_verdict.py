@@ -13,7 +13,7 @@ from msgspec import structs
 
 from meshkit_chaos.judge.failure_attribution import annotate_with_blame, attribute_failures
 from meshkit_chaos.judge.fault_free_runs import FAULT_FREE_ID
-from meshkit_chaos.judge.repeat_decision import combine_runs
+from meshkit_chaos.judge.repeated_run_verdicts import combine_runs
 from meshkit_chaos.judge.verdict import EnvironmentName, InvocationVerdict, Repetition, Verdict, VerdictName
 from meshkit_chaos.scenario.model import Repeats
 from meshkit_chaos.text_formatting import format_count, format_list

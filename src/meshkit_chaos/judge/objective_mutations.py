@@ -18,14 +18,14 @@ from dataclasses import dataclass, replace
 from typing import Final, Literal
 
 from meshkit_chaos.indicators import JournalFacts
-from meshkit_chaos.journal.record import Record, phase_spans
+from meshkit_chaos.journal.run_record import Record, phase_spans
 from meshkit_chaos.journal.samples import Samples
 from meshkit_chaos.judge.indicator_series import sampling_interval, series_of
-from meshkit_chaos.judge.measurement_origins import find_main_origin
 from meshkit_chaos.judge.objectives import judge_objective
+from meshkit_chaos.judge.recovery_start_points import find_main_origin
 from meshkit_chaos.judge.verdict import VerdictName
 from meshkit_chaos.promql import STALE, PromQLError, Series, is_stale, parse
-from meshkit_chaos.promql.label_view import PrometheusView
+from meshkit_chaos.promql.label_translation import PrometheusView
 from meshkit_chaos.scenario.model import Scenario
 from meshkit_chaos.slo import Indicator, Objective
 

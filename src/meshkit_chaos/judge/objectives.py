@@ -14,13 +14,13 @@ from msgspec import structs
 
 from meshkit_chaos.indicators import IndicatorPoint
 from meshkit_chaos.journal import events as ev
-from meshkit_chaos.journal.record import Record, fault_windows, phase_spans
+from meshkit_chaos.journal.run_record import Record, fault_windows, phase_spans
+from meshkit_chaos.judge.host_overload_exemption import excuse_shortages
 from meshkit_chaos.judge.indicator_series import missing_metrics_hint, sampling_interval
-from meshkit_chaos.judge.measurement_origins import expected_sampling_end, observation_end, observed_points
 from meshkit_chaos.judge.recovery_objectives import judge_recovery_time, objective_finding
+from meshkit_chaos.judge.recovery_start_points import expected_sampling_end, observation_end, observed_points
 from meshkit_chaos.judge.role_handovers import excuse_handovers
 from meshkit_chaos.judge.runner_stalls import find_delayed_period, find_late_revert
-from meshkit_chaos.judge.shortage_exemption import excuse_shortages
 from meshkit_chaos.judge.stay_objectives import judge_stay
 from meshkit_chaos.judge.verdict import Finding, VerdictName
 from meshkit_chaos.scenario.model import Scenario

@@ -16,10 +16,10 @@ from msgspec import structs
 
 from meshkit_chaos.faults import CATALOGUE
 from meshkit_chaos.indicators import IndicatorPoint
-from meshkit_chaos.journal.record import Record
+from meshkit_chaos.journal.run_record import Record
 from meshkit_chaos.judge.indicator_series import describe_bad_values, missing_metrics_hint, to_readings
 from meshkit_chaos.judge.injection_windows import find_injections
-from meshkit_chaos.judge.measurement_origins import (
+from meshkit_chaos.judge.recovery_start_points import (
     Origin,
     build_recovery_query,
     find_later_actions,
@@ -27,7 +27,6 @@ from meshkit_chaos.judge.measurement_origins import (
     observed_points,
     steps_left_to_others,
 )
-from meshkit_chaos.judge.measurement_windows import LaterActions, estimate_in_window, is_interrupted
 from meshkit_chaos.judge.recovery_time_estimator import (
     MeasuredInterval,
     NoOutageSeen,
@@ -36,6 +35,7 @@ from meshkit_chaos.judge.recovery_time_estimator import (
     estimate_recovery,
     required_sampling_interval,
 )
+from meshkit_chaos.judge.recovery_windows import LaterActions, estimate_in_window, is_interrupted
 from meshkit_chaos.judge.runner_stalls import injection_overrun, revert_delay
 from meshkit_chaos.judge.verdict import Finding, Measurement, VerdictName, worst_verdict
 from meshkit_chaos.slo import Indicator, Objective

@@ -16,12 +16,12 @@ from typing import Final
 from msgspec import structs
 
 from meshkit_chaos.indicators import SCRAPE, JournalFacts
-from meshkit_chaos.indicators.assessment import combines_members
-from meshkit_chaos.journal.record import ExcusedPeriod, Record
+from meshkit_chaos.indicators.threshold_evaluation import combines_members
+from meshkit_chaos.journal.run_record import ExcusedPeriod, Record
 from meshkit_chaos.judge.indicator_series import series_of
 from meshkit_chaos.judge.verdict import Finding
 from meshkit_chaos.promql import Evaluator, label, parse
-from meshkit_chaos.promql.label_view import PrometheusView
+from meshkit_chaos.promql.label_translation import PrometheusView
 from meshkit_chaos.promql.series_selection import latest_sample
 from meshkit_chaos.slo import Indicator
 

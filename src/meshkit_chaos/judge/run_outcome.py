@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from meshkit_chaos.journal import events as ev
-from meshkit_chaos.journal.record import Record
+from meshkit_chaos.journal.run_record import Record
 from meshkit_chaos.judge.verdict import Finding, OutcomeName
 from meshkit_chaos.plan.plan_graph import AdjustNode, HoldNode, InjectNode, Node, OmittedFaultNode, RevertNode, UntilNode
 from meshkit_chaos.text_formatting import format_count, format_list

@@ -22,13 +22,13 @@ from msgspec import structs
 
 from meshkit_chaos.indicators import IndicatorPoint
 from meshkit_chaos.journal import events as ev
-from meshkit_chaos.journal.record import PhaseSpan, Record, fault_windows, phase_spans
+from meshkit_chaos.journal.run_record import PhaseSpan, Record, fault_windows, phase_spans
 from meshkit_chaos.judge.indicator_series import describe_bad_values, effective_kind, missing_metrics_hint, sampling_interval
-from meshkit_chaos.judge.measurement_origins import observed_points
 from meshkit_chaos.judge.recovery_objectives import describe_unknown_reasons, objective_finding
+from meshkit_chaos.judge.recovery_start_points import observed_points
 from meshkit_chaos.judge.recovery_time_estimator import LONGEST_SPAN_ROUNDS
 from meshkit_chaos.judge.run_outcome import outcome_of
-from meshkit_chaos.judge.stay_phase_spans import find_phase_spans
+from meshkit_chaos.judge.stay_objective_periods import find_phase_spans
 from meshkit_chaos.judge.verdict import Finding, Share, VerdictName
 from meshkit_chaos.plan.plan_graph import HoldNode, UntilNode
 from meshkit_chaos.slo import Goodness, Indicator, IndicatorKind, Objective

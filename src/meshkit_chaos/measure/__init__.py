@@ -5,7 +5,7 @@ Anything that was not observed counts as unknown, never as good.
 
 from meshkit_chaos.measure.exposition_parser import MetricFilter, ParsedPage, parse_page
 from meshkit_chaos.measure.guard_rail_state import GuardRailState, IndicatorReading
-from meshkit_chaos.measure.page_fetcher import create_scrape_client
+from meshkit_chaos.measure.metrics_page_fetcher import create_scrape_client
 from meshkit_chaos.measure.prober import Prober, RunCheck
 from meshkit_chaos.measure.sampler import Sampler, build_metric_filter, unique_probes
 from meshkit_chaos.measure.scraper import SCRAPE, Scraper

@@ -21,7 +21,7 @@ from msgspec import Struct
 
 from meshkit_chaos.journal.sample_recorder import Sample
 from meshkit_chaos.measure.exposition_lines import OPENMETRICS, TEXT, Dialect, MalformedLine, PageSample, parse_line
-from meshkit_chaos.measure.page_block_cache import StableBlocks
+from meshkit_chaos.measure.metrics_page_cache import StableBlocks
 from meshkit_chaos.promql.series import Labels
 
 MAX_PAGE_BYTES: Final = 20 * 2**20

@@ -15,8 +15,8 @@ from typing import Final
 
 from meshkit_chaos.errors import CannotRun
 from meshkit_chaos.journal import events as ev
-from meshkit_chaos.measure.server_session import ServerSession
-from meshkit_chaos.measure.source_api import RequestFailure
+from meshkit_chaos.measure.metrics_server_interface import RequestFailure
+from meshkit_chaos.measure.metrics_server_requests import ServerSession
 
 TAG: Final = "meshkit-chaos"
 _NS_PER_MS: Final = 10**6

@@ -15,9 +15,16 @@ import msgspec
 from msgspec import Struct
 
 from meshkit_chaos.measure.grafana_frames import REF_ID, UnusableResponse, parse_frames
+from meshkit_chaos.measure.metrics_server_interface import (
+    DECODE_ERRORS,
+    FetchResult,
+    RequestFailure,
+    ServerInfo,
+    SourceApi,
+    SourceWindow,
+)
+from meshkit_chaos.measure.metrics_server_requests import ServerSession
 from meshkit_chaos.measure.prometheus_api import PrometheusApi, detect_range_boundaries
-from meshkit_chaos.measure.server_session import ServerSession
-from meshkit_chaos.measure.source_api import DECODE_ERRORS, FetchResult, RequestFailure, ServerInfo, SourceApi, SourceWindow
 from meshkit_chaos.scenario.metric_sources import ExternalMetrics, GrafanaSettings
 
 _NS_PER_MS: Final = 10**6

@@ -16,7 +16,7 @@ from typing import Any, Final
 import msgspec
 from msgspec import Struct
 
-from meshkit_chaos.measure.source_api import DECODE_ERRORS, FetchResult, RawSeries, SourceWindow
+from meshkit_chaos.measure.metrics_server_interface import DECODE_ERRORS, FetchResult, RawSeries, SourceWindow
 
 REF_ID: Final = "A"
 _NS_PER_MS: Final = 10**6

@@ -24,7 +24,7 @@ from meshkit_chaos.journal.sample_recorder import Sample
 from meshkit_chaos.journal.samples import Round
 from meshkit_chaos.measure.scraper import OnRound
 from meshkit_chaos.measure.ticker import Ticker
-from meshkit_chaos.network.request_stopwatch import Stopwatch
+from meshkit_chaos.network.request_timeout import Stopwatch
 from meshkit_chaos.promql.series import Labels, make_labels
 from meshkit_chaos.slo import Check, CheckResult, Duration, Probe
 from meshkit_chaos.slo.probe import PROBE_VALUE

@@ -14,9 +14,7 @@ from urllib.parse import quote
 import msgspec
 from msgspec import Struct
 
-from meshkit_chaos.measure.prometheus_matrix import NotMatrixError, parse_matrix
-from meshkit_chaos.measure.server_session import ServerSession
-from meshkit_chaos.measure.source_api import (
+from meshkit_chaos.measure.metrics_server_interface import (
     DECODE_ERRORS,
     FetchResult,
     RangeBoundaries,
@@ -24,6 +22,8 @@ from meshkit_chaos.measure.source_api import (
     ServerInfo,
     SourceWindow,
 )
+from meshkit_chaos.measure.metrics_server_requests import ServerSession
+from meshkit_chaos.measure.prometheus_matrix import NotMatrixError, parse_matrix
 from meshkit_chaos.scenario.metric_sources import Flavour
 
 _NS_PER_MS: Final = 10**6

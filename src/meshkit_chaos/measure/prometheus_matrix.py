@@ -18,7 +18,7 @@ from typing import Final
 import msgspec
 from msgspec import Struct
 
-from meshkit_chaos.measure.source_api import RawSeries, SourceWindow
+from meshkit_chaos.measure.metrics_server_interface import RawSeries, SourceWindow
 from meshkit_chaos.promql.series import Labels
 
 _NS_PER_MS: Final = 10**6

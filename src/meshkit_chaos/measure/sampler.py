@@ -23,13 +23,13 @@ from meshkit_chaos.journal.sample_recorder import MemberSamples, Recorder
 from meshkit_chaos.journal.sample_rows import TimedSamples
 from meshkit_chaos.journal.samples import Round
 from meshkit_chaos.measure.exposition_parser import MetricFilter
-from meshkit_chaos.measure.external_source import ExternalSource
 from meshkit_chaos.measure.grafana_annotations import Annotator
 from meshkit_chaos.measure.machine_load import MachineSampler, MachineSource
-from meshkit_chaos.measure.page_fetcher import create_scrape_client
+from meshkit_chaos.measure.metrics_page_fetcher import create_scrape_client
+from meshkit_chaos.measure.metrics_server_connection import ServerConnection
+from meshkit_chaos.measure.metrics_server_poller import ExternalSource
 from meshkit_chaos.measure.prober import Prober, RunCheck
 from meshkit_chaos.measure.scraper import SCRAPE, Scraper
-from meshkit_chaos.measure.server_connection import ServerConnection
 from meshkit_chaos.promql import Query, parse, referenced_names
 from meshkit_chaos.scenario.metric_sources import TlsFiles
 from meshkit_chaos.slo import CommandCheck, Duration, Indicator, Probe

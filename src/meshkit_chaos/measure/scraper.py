@@ -20,7 +20,7 @@ from meshkit_chaos.indicators.round_completeness import format_by_cause
 from meshkit_chaos.journal.sample_recorder import MemberSamples, Sample
 from meshkit_chaos.journal.samples import Round
 from meshkit_chaos.measure.exposition_parser import MAX_PAGE_BYTES, MetricFilter, ParsedPage, parse_page
-from meshkit_chaos.measure.page_fetcher import MetricsPage, ScrapeFailure, fetch_page
+from meshkit_chaos.measure.metrics_page_fetcher import MetricsPage, ScrapeFailure, fetch_page
 from meshkit_chaos.measure.target_labels import add_target_labels, label_scraped_samples
 from meshkit_chaos.measure.ticker import Ticker
 from meshkit_chaos.promql.sample_timestamps import age_labels

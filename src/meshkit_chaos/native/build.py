@@ -19,7 +19,7 @@ from typing import IO, Final
 from msgspec import Struct
 
 from meshkit_chaos.clock import Clock
-from meshkit_chaos.journal.binary_facts import BinaryFacts
+from meshkit_chaos.journal.executable_info import BinaryFacts
 from meshkit_chaos.native.build_report import BuiltBinary
 from meshkit_chaos.native.verify import NotReadable, digest_of, find_violations, host_platform, verify
 from meshkit_chaos.scenario.environment import BinaryDescription

@@ -11,7 +11,7 @@ import msgspec
 from msgspec import Struct
 
 from meshkit_chaos.errors import UsageError
-from meshkit_chaos.journal.binary_facts import BinaryFacts
+from meshkit_chaos.journal.executable_info import BinaryFacts
 from meshkit_chaos.json_codec import decode
 
 

@@ -12,9 +12,9 @@ from typing import Final
 
 from msgspec import Struct
 
-from meshkit_chaos.journal.binary_facts import BinaryClass, BinaryFacts
-from meshkit_chaos.native import byte_signatures, elf, macho, pe
-from meshkit_chaos.native.byte_source import ByteSource, Malformed, NotAProgram, ScanResult, scan_bytes, to_printable
+from meshkit_chaos.journal.executable_info import BinaryClass, BinaryFacts
+from meshkit_chaos.native import elf, macho, pe, toolchain_signatures
+from meshkit_chaos.native.binary_file_reader import ByteSource, Malformed, NotAProgram, ScanResult, scan_bytes, to_printable
 from meshkit_chaos.native.executable_headers import ExecutableHeaders
 
 MAX_TRAILING_BYTES: Final = 4096
@@ -26,7 +26,7 @@ _ARCHIVES: Final = (
     (b"\x1f\x8b", "gzip data"),
     (b"(\xb5/\xfd", "zstd data"),
     (b"!<arch>\n", "a static library"),
-    (byte_signatures.METADATA[:4], "bare IL metadata"),
+    (toolchain_signatures.METADATA[:4], "bare IL metadata"),
     (b"\0asm", "WebAssembly"),
     (b"BC\xc0\xde", "LLVM bitcode"),
 )
@@ -49,7 +49,7 @@ def classify(source: ByteSource, *, path: str) -> BinaryFacts:
 
     No content causes an exception. Raises Malformed only if the file changes while it is read.
     """
-    scan = scan_bytes(source, byte_signatures.SIGNATURES)
+    scan = scan_bytes(source, toolchain_signatures.SIGNATURES)
     start = source.read(0, 512)
     reader = _select_parser(source, start)
     if reader is None:
@@ -161,19 +161,19 @@ def _find_jit_evidence(source: ByteSource, image: ExecutableHeaders, scan: ScanR
             yield "a .NET host (apphost): it loads a runtime and a .dll"
     elif "app-place" in found:
         yield "a .NET host (apphost) that is not bound to its .dll yet"
-    for name, reason in byte_signatures.JIT.items():
-        if name in found and not (name == "jvm" and byte_signatures.JAVA_IMAGE_SECTION in image.sections):
+    for name, reason in toolchain_signatures.JIT.items():
+        if name in found and not (name == "jvm" and toolchain_signatures.JAVA_IMAGE_SECTION in image.sections):
             yield reason
     yield from _find_linked_runtimes(image, "jit")
 
 
 def _find_interpreter_evidence(image: ExecutableHeaders, found: Mapping[str, int]) -> Iterator[str]:
     """Yield each sign that a program embeds an interpreter. ``found`` holds the offsets of the signatures in the file."""
-    if byte_signatures.PYTHON_SECTION in image.sections:
-        yield f"it contains CPython (section {byte_signatures.PYTHON_SECTION})"
-    if byte_signatures.PYINSTALLER_SECTION in image.sections:
-        yield f"it contains a PyInstaller archive (section {byte_signatures.PYINSTALLER_SECTION})"
-    for name, description in byte_signatures.INTERPRETERS.items():
+    if toolchain_signatures.PYTHON_SECTION in image.sections:
+        yield f"it contains CPython (section {toolchain_signatures.PYTHON_SECTION})"
+    if toolchain_signatures.PYINSTALLER_SECTION in image.sections:
+        yield f"it contains a PyInstaller archive (section {toolchain_signatures.PYINSTALLER_SECTION})"
+    for name, description in toolchain_signatures.INTERPRETERS.items():
         if name in found:
             yield f"it contains {description}"
     yield from _find_linked_runtimes(image, "embeds-interpreter")
@@ -183,7 +183,7 @@ def _find_linked_runtimes(image: ExecutableHeaders, binary_class: str) -> Iterat
     """Yield a reason for each linked library that puts a program in this class, such as ``libjvm`` for ``jit``."""
     for library in image.linked:
         name = library.rpartition("/")[2].lower()
-        for prefix, of_class, description in byte_signatures.LIBRARIES:
+        for prefix, of_class, description in toolchain_signatures.LIBRARIES:
             own = prefix.removeprefix("lib") if name.endswith(".dll") else prefix
             if of_class == binary_class and name.startswith(own):
                 yield f"it is linked with {library}: {description}"
@@ -191,7 +191,7 @@ def _find_linked_runtimes(image: ExecutableHeaders, binary_class: str) -> Iterat
 
 def _find_packing_evidence(source: ByteSource, image: ExecutableHeaders) -> Iterator[str]:
     """Yield each sign of content that cannot be inspected: UPX packing, or data appended to the program."""
-    if byte_signatures.UPX in source.read(0, 4096) or any(name.startswith("UPX") for name in image.sections):
+    if toolchain_signatures.UPX in source.read(0, 4096) or any(name.startswith("UPX") for name in image.sections):
         yield "it is packed with UPX, so its real code cannot be inspected"
     trailing = source.size - image.end
     zipped = trailing > 0 and _ZIP_END in source.read(max(image.end, source.size - _ZIP_TAIL), _ZIP_TAIL)
@@ -204,17 +204,17 @@ def _detect_toolchain(source: ByteSource, image: ExecutableHeaders, found: Mappi
     """Return the toolchain that built a program, or "" if it is unknown, and the evidence."""
     evidence = [image.entry] if image.entry else []
     sections = set(image.sections)
-    for code, others in byte_signatures.DOTNET_SECTIONS:
+    for code, others in toolchain_signatures.DOTNET_SECTIONS:
         if code in sections and (more := sorted(others & sections)):
             return "dotnet", (*evidence, f"sections {code}, {', '.join(more)}: code compiled by .NET Native AOT")
-    if byte_signatures.GO_SECTION in sections or "go" in found:
+    if toolchain_signatures.GO_SECTION in sections or "go" in found:
         return "go", (*evidence, f"build information of Go{_go_version(source, found)}")
     if compiler := next((text for text in image.comments if text.startswith("rustc ")), ""):
         return "rust", (*evidence, f"the section .comment names {compiler}")
     if "rust" in found and (commit := _RUST_COMMIT.match(source.read(found["rust"], 48))):
         return "rust", (*evidence, f"paths of the Rust library: /rustc/{commit[1][:12].decode()}")
-    if byte_signatures.JAVA_IMAGE_SECTION in sections:
-        return "graalvm", (*evidence, f"section {byte_signatures.JAVA_IMAGE_SECTION}: a GraalVM native image")
+    if toolchain_signatures.JAVA_IMAGE_SECTION in sections:
+        return "graalvm", (*evidence, f"section {toolchain_signatures.JAVA_IMAGE_SECTION}: a GraalVM native image")
     if compiler := next(
         (text for text in image.comments if text.startswith(("GCC:", "clang", "Debian clang", "Ubuntu clang"))), ""
     ):

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from msgspec import Struct
 
-from meshkit_chaos.journal.binary_facts import BinaryFacts
+from meshkit_chaos.journal.executable_info import BinaryFacts
 
 
 class Difference(Struct, frozen=True, kw_only=True):

@@ -11,7 +11,7 @@ from typing import Final, Literal
 
 from msgspec import Struct
 
-from meshkit_chaos.native.byte_source import (
+from meshkit_chaos.native.binary_file_reader import (
     ByteSource,
     Malformed,
     NotAProgram,

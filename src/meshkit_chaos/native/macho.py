@@ -9,7 +9,7 @@ from typing import Final
 
 from msgspec import Struct
 
-from meshkit_chaos.native.byte_source import (
+from meshkit_chaos.native.binary_file_reader import (
     ByteSource,
     Malformed,
     NotAProgram,

@@ -9,7 +9,7 @@ from typing import Final
 
 from msgspec import Struct
 
-from meshkit_chaos.native.byte_source import ByteSource, Malformed, read_c_string, read_exactly, to_printable, unpack_at
+from meshkit_chaos.native.binary_file_reader import ByteSource, Malformed, read_c_string, read_exactly, to_printable, unpack_at
 from meshkit_chaos.native.executable_headers import ExecutableHeaders
 
 MAGIC: Final = b"MZ"

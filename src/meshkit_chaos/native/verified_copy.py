@@ -14,7 +14,7 @@ from typing import Final
 from msgspec import structs
 
 from meshkit_chaos.errors import EnvironmentProblem
-from meshkit_chaos.journal.binary_facts import BinaryFacts
+from meshkit_chaos.journal.executable_info import BinaryFacts
 from meshkit_chaos.native.verify import NotReadable, examine, find_violations, open_regular_file
 from meshkit_chaos.native.verify import digest_of as sbom_digest
 from meshkit_chaos.scenario.environment import NativeRequirement

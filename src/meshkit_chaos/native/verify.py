@@ -17,10 +17,10 @@ from typing import Final
 import msgspec
 
 from meshkit_chaos.errors import ChaosError
-from meshkit_chaos.journal.binary_facts import BinaryFacts
-from meshkit_chaos.native.byte_source import ByteSource, Malformed
+from meshkit_chaos.journal.executable_info import BinaryFacts
+from meshkit_chaos.native.binary_file_reader import ByteSource, Malformed
 from meshkit_chaos.native.classify import classify
-from meshkit_chaos.native.dotnet_runtime_files import describe_runtime_files
+from meshkit_chaos.native.dotnet_runtime_detection import describe_runtime_files
 from meshkit_chaos.native.pe import read_pe
 from meshkit_chaos.scenario.environment import NativeRequirement
 

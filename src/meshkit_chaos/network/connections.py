@@ -8,7 +8,7 @@ import ipaddress
 import socket
 from typing import Final
 
-from meshkit_chaos.network.request_stopwatch import pause_stopwatch, report_tool_failure
+from meshkit_chaos.network.request_timeout import pause_stopwatch, report_tool_failure
 
 _Streams = tuple[asyncio.StreamReader, asyncio.StreamWriter]
 _NEXT_ADDRESS_AFTER_S: Final = 0.25

@@ -18,7 +18,7 @@ import httpx2
 from meshkit_chaos.errors import CannotRun
 from meshkit_chaos.network import connections
 from meshkit_chaos.network.http_transport import Connect, build_connection_pool
-from meshkit_chaos.network.repeated_get import RepeatedGet
+from meshkit_chaos.network.keepalive_http_poller import RepeatedGet
 from meshkit_chaos.scenario.metric_sources import TlsFiles
 
 _SAFE_METHODS: Final = frozenset({"GET", "HEAD", "OPTIONS"})

@@ -27,7 +27,7 @@ from meshkit_chaos.network import control_messages as say
 from meshkit_chaos.network import enter
 from meshkit_chaos.network.addresses import hosts_file
 from meshkit_chaos.network.connections import connect
-from meshkit_chaos.network.request_stopwatch import pause_stopwatch
+from meshkit_chaos.network.request_timeout import pause_stopwatch
 from meshkit_chaos.scenario.environment import NetworkSettings
 
 T = TypeVar("T")

@@ -28,7 +28,7 @@ from meshkit_chaos.network import control_messages as say
 from meshkit_chaos.network.control_server import ControlServer, Shaper
 from meshkit_chaos.network.namespaces import create_endpoints
 from meshkit_chaos.network.netem import NetemShaper, create_bridged_namespaces, has_netem
-from meshkit_chaos.network.switch import Switch
+from meshkit_chaos.network.packet_switch import Switch
 from meshkit_chaos.network.syscalls import (
     CLONE_NEWNET,
     OWN_NETWORK,

@@ -12,11 +12,12 @@ from typing import Final
 
 from msgspec import structs
 
-from meshkit_chaos.history.cluster_results import cluster_of, is_single_fanout
 from meshkit_chaos.history.data_model import HistoryReader, ResultQuery
+from meshkit_chaos.history.results_by_cluster import cluster_of, is_single_fanout
 from meshkit_chaos.judge.verdict import VerdictName
 from meshkit_chaos.notify.branch_tracking import OTHER_BRANCHES
-from meshkit_chaos.notify.cause_history import (
+from meshkit_chaos.notify.failure_signature import UNPROVEN_KINDS, Cause
+from meshkit_chaos.notify.recurring_failure_history import (
     BRANCH_RESULT_LIMIT,
     INACTIVE_AFTER,
     CauseHistory,
@@ -24,7 +25,6 @@ from meshkit_chaos.notify.cause_history import (
     count_clean_streak,
     has_cause,
 )
-from meshkit_chaos.notify.failure_cause import UNPROVEN_KINDS, Cause
 
 _FAILURE_LIMITS: Final = (10, 5000)
 """How many failures to read, first and at most. A cluster that still fails is nearly always among the newest few."""

@@ -14,22 +14,12 @@ from dataclasses import dataclass
 from functools import cached_property
 from itertools import chain, count
 
-from meshkit_chaos.history.cluster_results import cluster_of
 from meshkit_chaos.history.data_model import HistoryReader, PastScenario
+from meshkit_chaos.history.results_by_cluster import cluster_of
 from meshkit_chaos.notify.branch_tracking import OTHER_BRANCHES, format_branch_suffix, is_default_branch, is_thread_on_branch
-from meshkit_chaos.notify.cause_history import (
-    CauseHistory,
-    Occurrence,
-    clears_cause,
-    count_clean_streak,
-    count_passes_before,
-    has_cause,
-    merge_results,
-)
 from meshkit_chaos.notify.channels.channel_settings import Channel
 from meshkit_chaos.notify.cluster_recovery import are_other_clusters_clean
 from meshkit_chaos.notify.delivery_types import FailureStatus, NotifyAction, Occasion, Ticket
-from meshkit_chaos.notify.failure_cause import UNPROVEN_KINDS, Cause, short_hash
 from meshkit_chaos.notify.failure_grouping import Storm, belongs_to_storm, group_into_storms
 from meshkit_chaos.notify.failure_messages import (
     CauseDetails,
@@ -41,9 +31,19 @@ from meshkit_chaos.notify.failure_messages import (
     build_still_failing_message,
     format_cause_name,
 )
+from meshkit_chaos.notify.failure_signature import UNPROVEN_KINDS, Cause, short_hash
 from meshkit_chaos.notify.message_content import Message
 from meshkit_chaos.notify.message_parts import list_owners
 from meshkit_chaos.notify.message_threads import Thread
+from meshkit_chaos.notify.recurring_failure_history import (
+    CauseHistory,
+    Occurrence,
+    clears_cause,
+    count_clean_streak,
+    count_passes_before,
+    has_cause,
+    merge_results,
+)
 from meshkit_chaos.notify.route_matching import RoutedEvent, explain_route
 from meshkit_chaos.notify.settings import Routing
 

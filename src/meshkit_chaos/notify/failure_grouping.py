@@ -11,9 +11,9 @@ from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 
-from meshkit_chaos.notify.cause_history import Occurrence
-from meshkit_chaos.notify.failure_cause import UNPROVEN_KINDS, Cause
-from meshkit_chaos.scenario.names import first_spellings, have_common_name, name_key
+from meshkit_chaos.notify.failure_signature import UNPROVEN_KINDS, Cause
+from meshkit_chaos.notify.recurring_failure_history import Occurrence
+from meshkit_chaos.scenario.name_comparison import first_spellings, have_common_name, name_key
 
 
 @dataclass(frozen=True, slots=True)

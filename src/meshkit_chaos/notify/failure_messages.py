@@ -6,11 +6,10 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 from meshkit_chaos.clock import format_utc_minute
-from meshkit_chaos.history.cluster_results import cluster_of
 from meshkit_chaos.history.data_model import PastScenario
+from meshkit_chaos.history.results_by_cluster import cluster_of
 from meshkit_chaos.notify.branch_tracking import format_branch_suffix
-from meshkit_chaos.notify.cause_history import CauseHistory, FailureOnset, Occurrence, find_later_pass, find_onset, has_cause
-from meshkit_chaos.notify.failure_cause import KIND_LABELS, UNPROVEN_KINDS, Cause
+from meshkit_chaos.notify.failure_signature import KIND_LABELS, UNPROVEN_KINDS, Cause
 from meshkit_chaos.notify.message_content import Message, Point, Section, Tone
 from meshkit_chaos.notify.message_parts import (
     abbreviate_commit,
@@ -25,6 +24,14 @@ from meshkit_chaos.notify.message_parts import (
     describe_last_good,
     describe_result,
     list_owners,
+)
+from meshkit_chaos.notify.recurring_failure_history import (
+    CauseHistory,
+    FailureOnset,
+    Occurrence,
+    find_later_pass,
+    find_onset,
+    has_cause,
 )
 from meshkit_chaos.notify.route_matching import severity_rank
 from meshkit_chaos.notify.settings import Routing

@@ -9,7 +9,7 @@ from collections.abc import Iterator
 
 from meshkit_chaos.clock import SystemClock, ulid
 from meshkit_chaos.exit_status import defer_internal_error
-from meshkit_chaos.history.repository import History
+from meshkit_chaos.history.history_store import History
 from meshkit_chaos.logs import logger
 from meshkit_chaos.notify.delivery_types import Delivery, NotifyAction
 from meshkit_chaos.notify.outbox import Outbox, OutboxRow
@@ -93,7 +93,7 @@ def store_delivery_records(history: History, keys: frozenset[str]) -> None:
 
     They are then copied with the history, and survive the loss of its index.
     """
-    from meshkit_chaos.history.locations import MissingStore  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.history.location_parser import MissingStore  # noqa: PLC0415  # start-up time
 
     if keys and not isinstance(history.store, MissingStore):
         history.write_deliveries(keys)

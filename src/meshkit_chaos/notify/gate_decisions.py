@@ -13,10 +13,9 @@ from itertools import product
 from meshkit_chaos.gate.decision import Decision
 from meshkit_chaos.gate.overrides import Override, Overrides
 from meshkit_chaos.history.data_model import HistoryReader, PastScenario, ResultQuery
-from meshkit_chaos.notify.cause_history import find_renames
 from meshkit_chaos.notify.channels.channel_settings import Channel
 from meshkit_chaos.notify.delivery_types import Delivery, NotifyAction, Occasion
-from meshkit_chaos.notify.failure_cause import Cause, short_hash
+from meshkit_chaos.notify.failure_signature import Cause, short_hash
 from meshkit_chaos.notify.gate_messages import (
     build_gate_blocked_message,
     build_gate_opened_message,
@@ -26,6 +25,7 @@ from meshkit_chaos.notify.gate_messages import (
 from meshkit_chaos.notify.message_content import Message
 from meshkit_chaos.notify.message_parts import list_owners
 from meshkit_chaos.notify.message_threads import Thread, get_thread, group_threads
+from meshkit_chaos.notify.recurring_failure_history import find_renames
 from meshkit_chaos.notify.route_matching import RoutedEvent, explain_route
 from meshkit_chaos.notify.settings import Routing
 

@@ -11,20 +11,12 @@ from datetime import UTC, datetime, timedelta
 
 from msgspec import structs
 
-from meshkit_chaos.history.cluster_results import cluster_of
 from meshkit_chaos.history.data_model import HistoryReader, PastInvocation, PastScenario, ResultQuery
+from meshkit_chaos.history.results_by_cluster import cluster_of
 from meshkit_chaos.notify.branch_tracking import format_branch_suffix
-from meshkit_chaos.notify.cause_history import (
-    apply_renames,
-    branch_of,
-    find_occurrences,
-    find_renames,
-    load_cause_history,
-    merge_results,
-)
 from meshkit_chaos.notify.delivery_types import Delivery, NotifyAction, Occasion, Ticket
-from meshkit_chaos.notify.failure_cause import Cause, short_hash
 from meshkit_chaos.notify.failure_decisions import ChannelContext, decide_causes
+from meshkit_chaos.notify.failure_signature import Cause, short_hash
 from meshkit_chaos.notify.message_parts import list_owners
 from meshkit_chaos.notify.message_threads import Thread, get_thread, group_threads
 from meshkit_chaos.notify.nightly_messages import (
@@ -32,6 +24,14 @@ from meshkit_chaos.notify.nightly_messages import (
     build_clean_again_message,
     build_dirty_message,
     build_summary_message,
+)
+from meshkit_chaos.notify.recurring_failure_history import (
+    apply_renames,
+    branch_of,
+    find_occurrences,
+    find_renames,
+    load_cause_history,
+    merge_results,
 )
 from meshkit_chaos.notify.route_matching import RoutedEvent, explain_route
 from meshkit_chaos.notify.settings import Routing

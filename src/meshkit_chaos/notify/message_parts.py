@@ -9,17 +9,17 @@ import re
 from collections.abc import Iterable, Sequence
 from typing import Final
 
-from meshkit_chaos.campaign.ci_run import artifacts_url
+from meshkit_chaos.campaign.ci_run_url import artifacts_url
 from meshkit_chaos.clock import format_utc_minute
 from meshkit_chaos.history.data_model import PastObjective, PastRun, PastScenario
 from meshkit_chaos.history.rerun_commands import format_run_command
 from meshkit_chaos.judge.verdict import VerdictName
-from meshkit_chaos.notify.cause_history import FailureOnset
-from meshkit_chaos.notify.failure_cause import Cause
+from meshkit_chaos.notify.failure_signature import Cause
 from meshkit_chaos.notify.message_content import Fact, Link, Tone, Trend
+from meshkit_chaos.notify.recurring_failure_history import FailureOnset
 from meshkit_chaos.notify.settings import LinkTemplates
 from meshkit_chaos.report.text_escaping import one_line, truncate
-from meshkit_chaos.scenario.names import first_spellings
+from meshkit_chaos.scenario.name_comparison import first_spellings
 from meshkit_chaos.slo import Duration
 from meshkit_chaos.text_formatting import format_count
 

@@ -14,7 +14,7 @@ from typing import Final
 from msgspec import structs
 
 from meshkit_chaos.notify.delivery_types import Delivery, NotifyAction, Occasion
-from meshkit_chaos.notify.failure_cause import UNPROVEN_KINDS, Cause
+from meshkit_chaos.notify.failure_signature import UNPROVEN_KINDS, Cause
 from meshkit_chaos.slo import Duration
 
 OPENING_OCCASIONS: Final[frozenset[Occasion]] = frozenset({"first-failure", "environment-dirty", "nightly-missing"})

@@ -11,13 +11,13 @@ from dataclasses import dataclass
 from itertools import product
 
 from meshkit_chaos.clock import format_utc_minute
-from meshkit_chaos.gate.evidence import CLOCK_TOLERANCE
+from meshkit_chaos.gate.evidence_collection import CLOCK_TOLERANCE
 from meshkit_chaos.gate.nightly_schedule import last_due_time, missing_clusters
 from meshkit_chaos.gate.policy import Nightly
 from meshkit_chaos.history.data_model import HistoryReader, PastInvocation
 from meshkit_chaos.notify.channels.channel_settings import Channel
 from meshkit_chaos.notify.delivery_types import Delivery, NotifyAction, Occasion, Ticket
-from meshkit_chaos.notify.failure_cause import Cause
+from meshkit_chaos.notify.failure_signature import Cause
 from meshkit_chaos.notify.message_content import Message
 from meshkit_chaos.notify.message_threads import Thread, get_thread, group_threads
 from meshkit_chaos.notify.nightly_messages import build_nightly_missing_message, build_nightly_resumed_message

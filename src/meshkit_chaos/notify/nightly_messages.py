@@ -8,11 +8,10 @@ from functools import cached_property
 
 from meshkit_chaos.clock import format_utc_minute
 from meshkit_chaos.gate.policy import Nightly
-from meshkit_chaos.history.cluster_results import cluster_of
 from meshkit_chaos.history.data_model import PastInvocation, PastScenario
+from meshkit_chaos.history.results_by_cluster import cluster_of
 from meshkit_chaos.judge.verdict import VerdictName
-from meshkit_chaos.notify.cause_history import causes_of, find_later_pass
-from meshkit_chaos.notify.failure_cause import Cause
+from meshkit_chaos.notify.failure_signature import Cause
 from meshkit_chaos.notify.message_content import Link, Message, Point, Section
 from meshkit_chaos.notify.message_parts import (
     VERDICT_TONES,
@@ -25,6 +24,7 @@ from meshkit_chaos.notify.message_parts import (
     fill_url_template,
     list_owners,
 )
+from meshkit_chaos.notify.recurring_failure_history import causes_of, find_later_pass
 from meshkit_chaos.notify.route_matching import severity_rank
 from meshkit_chaos.notify.settings import Routing
 from meshkit_chaos.report.wording import VERDICT_LABELS, count_verdicts

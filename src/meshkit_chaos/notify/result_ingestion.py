@@ -14,9 +14,7 @@ from msgspec import structs
 from sqlalchemy.engine import Connection
 
 from meshkit_chaos.history.data_model import HistoryReader, PastInvocation, PastScenario
-from meshkit_chaos.history.index_reader import load_invocation
-from meshkit_chaos.history.lazy_reader import LazyReader
-from meshkit_chaos.history.repository import (
+from meshkit_chaos.history.history_store import (
     DocumentRenderer,
     EvaluatedBundle,
     History,
@@ -25,6 +23,8 @@ from meshkit_chaos.history.repository import (
     index_bundle,
     no_documents,
 )
+from meshkit_chaos.history.index_reader import load_invocation
+from meshkit_chaos.history.lazy_reader import LazyReader
 from meshkit_chaos.notify.delivery_types import Delivery, NotifyAction
 from meshkit_chaos.notify.invocation_decisions import summary_thread_key
 from meshkit_chaos.notify.outbox import THREAD_MAX_AGE, DatabaseClock, enqueue, load_deliveries, lock_outbox

@@ -11,8 +11,8 @@ from collections.abc import Iterator, Sequence
 from msgspec import Struct
 
 from meshkit_chaos.history.data_model import HistoryReader, PastInvocation, PastScenario
-from meshkit_chaos.notify.cause_history import find_occurrences, load_cause_history
 from meshkit_chaos.notify.delivery_types import Occasion
+from meshkit_chaos.notify.recurring_failure_history import find_occurrences, load_cause_history
 from meshkit_chaos.notify.route_matching import RoutedEvent, RouteMatch, match_routes
 from meshkit_chaos.notify.settings import Routing
 

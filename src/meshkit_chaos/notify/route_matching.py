@@ -14,7 +14,7 @@ from meshkit_chaos.history.data_model import PastScenario
 from meshkit_chaos.notify.channels.channel_settings import Channel
 from meshkit_chaos.notify.delivery_types import Occasion
 from meshkit_chaos.notify.settings import Route, Routing
-from meshkit_chaos.scenario.names import name_matches_glob
+from meshkit_chaos.scenario.name_comparison import name_matches_glob
 
 TICKET_OCCASIONS: Final[frozenset[Occasion]] = frozenset(
     {"first-failure", "still-failing", "changed", "recovered", "environment-dirty", "nightly-missing"}

@@ -8,12 +8,12 @@ from __future__ import annotations
 
 from typing import Annotated, Literal
 
-from meshkit_chaos.config.annotations import Field
+from meshkit_chaos.config.field_annotations import Field
 from meshkit_chaos.config.field_types import Identifier, Line, PositiveDuration, Version, optional_key, required_key
 from meshkit_chaos.config.strict_model import StrictModel
+from meshkit_chaos.notify.channels.common_yaml_keys import Names
 from meshkit_chaos.notify.channels.owner_accounts import OwnerText
 from meshkit_chaos.notify.channels.registry import ChannelText
-from meshkit_chaos.notify.channels.shared_keys import Names
 from meshkit_chaos.notify.delivery_types import Occasion
 
 Count = Annotated[int, Field(ge=1, le=1000)]

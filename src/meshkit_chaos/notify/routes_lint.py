@@ -13,8 +13,8 @@ from meshkit_chaos.notify.delivery_types import Occasion
 from meshkit_chaos.notify.route_matching import TICKET_OCCASIONS
 from meshkit_chaos.notify.routes_grammar import NotifyText
 from meshkit_chaos.notify.settings import LinkTemplates, Route, Routing
-from meshkit_chaos.scenario.lint.label_names import ScenarioLabels, lint_similar_name
-from meshkit_chaos.scenario.names import have_common_name
+from meshkit_chaos.scenario.lint.similar_names import ScenarioLabels, lint_similar_name
+from meshkit_chaos.scenario.name_comparison import have_common_name
 
 CRITICAL_OCCASIONS: Final[tuple[Occasion, ...]] = ("first-failure", "environment-dirty", "nightly-missing", "gate-blocked")
 """The events that go unnoticed if no route matches them. All others follow one of these, or are in the summary."""

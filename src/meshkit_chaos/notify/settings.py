@@ -9,8 +9,8 @@ from msgspec import Struct, structs
 
 from meshkit_chaos.notify.channels.channel_settings import Channel
 from meshkit_chaos.notify.delivery_types import Occasion
+from meshkit_chaos.notify.grouping_and_reminder_rules import NotifyRules
 from meshkit_chaos.notify.owner import Owner
-from meshkit_chaos.notify.rules import NotifyRules
 from meshkit_chaos.scenario.metric_sources import SecretRef
 
 

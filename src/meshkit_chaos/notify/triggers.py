@@ -11,7 +11,7 @@ from meshkit_chaos.gate.decision import Decision
 from meshkit_chaos.gate.input_files import read_overrides_at, read_policy
 from meshkit_chaos.gate.release_check import try_store_decision
 from meshkit_chaos.history.data_model import HistoryReader, PastInvocation, PastScenario
-from meshkit_chaos.history.repository import History
+from meshkit_chaos.history.history_store import History
 from meshkit_chaos.logs import logger
 from meshkit_chaos.notify.delivery_types import Delivery, NotifyAction
 from meshkit_chaos.notify.flush_outbox import store_delivery_records

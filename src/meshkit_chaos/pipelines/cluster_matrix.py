@@ -8,7 +8,7 @@ from __future__ import annotations
 import re
 from typing import Annotated, Final
 
-from meshkit_chaos.config.annotations import Field
+from meshkit_chaos.config.field_annotations import Field
 from meshkit_chaos.config.field_types import Identifier, Line, VariableName, Version, optional_key, required_key
 from meshkit_chaos.config.problem_collector import Location, ProblemCollector
 from meshkit_chaos.config.strict_model import StrictModel

@@ -10,8 +10,8 @@ from __future__ import annotations
 from pathlib import Path
 from typing import Final
 
-from meshkit_chaos.campaign.campaign import write_derived
-from meshkit_chaos.campaign.results import Results
+from meshkit_chaos.campaign.result_loader import Results
+from meshkit_chaos.campaign.scenario_loop import write_derived
 from meshkit_chaos.errors import CannotRun
 from meshkit_chaos.journal import events as ev
 from meshkit_chaos.journal.store import JOURNAL, SAMPLES

@@ -23,7 +23,7 @@ from meshkit_chaos.scenario.environment import EnvironmentDescription
 from meshkit_chaos.scenario.kinds.registry import is_virtual, kind_of
 from meshkit_chaos.scenario.model import FaultStep, Scenario
 from meshkit_chaos.scenario.plan_rejection import PlanRejection
-from meshkit_chaos.scenario.step_numbers import MAX_STEPS, count_expanded_steps
+from meshkit_chaos.scenario.step_count import MAX_STEPS, count_expanded_steps
 from meshkit_chaos.slo import Duration
 
 _TARGET_MEMBERS_HINT = "target members instead, or choose another fault"

@@ -2,9 +2,9 @@
 
 from meshkit_chaos.config.field_types import Line, optional_key, required_key
 from meshkit_chaos.notify.channels.channel_settings import Channel
-from meshkit_chaos.notify.channels.send_only import SendOnlySender
+from meshkit_chaos.notify.channels.common_yaml_keys import ChannelKeys, Secret, Url, to_secret_ref
+from meshkit_chaos.notify.channels.send_only_sender import SendOnlySender
 from meshkit_chaos.notify.channels.sender_context import SenderContext
-from meshkit_chaos.notify.channels.shared_keys import ChannelKeys, Secret, Url, to_secret_ref
 from meshkit_chaos.notify.delivery_types import (
     Delivered,
     Delivery,

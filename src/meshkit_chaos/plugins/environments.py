@@ -4,7 +4,7 @@ from meshkit_chaos.clock import boot_id
 from meshkit_chaos.config.field_types import Line, optional_key, required_key
 from meshkit_chaos.environments.kinds.driver import Driver, EnvironmentRequest, StandingEnvironment
 from meshkit_chaos.environments.secrets import Secrets
-from meshkit_chaos.environments.state import EnvironmentState, save_state
+from meshkit_chaos.environments.state_directory import EnvironmentState, save_state
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.journal.events import MemberUp
 from meshkit_chaos.plan import capabilities_of

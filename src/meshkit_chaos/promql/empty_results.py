@@ -12,7 +12,7 @@ from msgspec.structs import replace
 
 from meshkit_chaos.promql.evaluator import Corrections, Evaluator
 from meshkit_chaos.promql.grafana_variables import find_variables
-from meshkit_chaos.promql.label_view import AS_STORED, LabelView
+from meshkit_chaos.promql.label_translation import AS_STORED, LabelView
 from meshkit_chaos.promql.series import Labels, Storage
 from meshkit_chaos.promql.series_selection import latest_sample
 from meshkit_chaos.promql.syntax_tree import COMPARISONS, SET_OPERATORS, Binary, Call, Node, Selector, children, kind_of, walk

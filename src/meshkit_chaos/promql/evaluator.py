@@ -22,12 +22,12 @@ from meshkit_chaos.promql.date_functions import date_field
 from meshkit_chaos.promql.errors import EvaluationError
 from meshkit_chaos.promql.histogram import histogram_quantile
 from meshkit_chaos.promql.label_sets import drop_metric_name, require_distinct
-from meshkit_chaos.promql.label_view import AS_STORED, LabelView
+from meshkit_chaos.promql.label_translation import AS_STORED, LabelView
 from meshkit_chaos.promql.query_results import NoData, Sample, Scalar, Vector, format_labels, to_single_number
-from meshkit_chaos.promql.range_window import OVER_TIME, Window
+from meshkit_chaos.promql.range_functions import OVER_TIME, Window
 from meshkit_chaos.promql.rate_functions import RATES, predict_linear
 from meshkit_chaos.promql.required_metrics import Export, RequiredMetrics, presence_only_selectors
-from meshkit_chaos.promql.result_origins import ResultOrigins, describe_origin
+from meshkit_chaos.promql.result_provenance import ResultOrigins, describe_origin
 from meshkit_chaos.promql.sample_timestamps import exporter_timestamps
 from meshkit_chaos.promql.series import Labels, SeriesLike, Storage
 from meshkit_chaos.promql.series_selection import Selection, latest_sample, select_window

@@ -13,7 +13,7 @@ from itertools import pairwise
 from typing import Final
 
 from meshkit_chaos.promql.arithmetic import compensated_sum, divide
-from meshkit_chaos.promql.range_window import Window
+from meshkit_chaos.promql.range_functions import Window
 from meshkit_chaos.promql.settings import EvaluationSettings
 
 _NS_PER_SECOND: Final = 10**9

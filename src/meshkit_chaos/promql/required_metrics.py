@@ -11,8 +11,8 @@ from collections.abc import Collection, Iterator
 from functools import partial
 from typing import Final
 
-from meshkit_chaos.promql.change_cache import ChangeCache
-from meshkit_chaos.promql.label_view import AS_STORED, LabelView
+from meshkit_chaos.promql.label_translation import AS_STORED, LabelView
+from meshkit_chaos.promql.result_cache import ChangeCache
 from meshkit_chaos.promql.series import Storage, label
 from meshkit_chaos.promql.series_selection import Selection, latest_sample
 from meshkit_chaos.promql.settings import EvaluationSettings

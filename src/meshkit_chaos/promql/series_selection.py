@@ -7,9 +7,9 @@ from array import array
 from bisect import bisect_right
 from collections.abc import Callable, Sequence
 
-from meshkit_chaos.promql.change_cache import ChangeCache
-from meshkit_chaos.promql.label_view import AS_STORED, LabelView
-from meshkit_chaos.promql.range_window import Window
+from meshkit_chaos.promql.label_translation import AS_STORED, LabelView
+from meshkit_chaos.promql.range_functions import Window
+from meshkit_chaos.promql.result_cache import ChangeCache
 from meshkit_chaos.promql.series import Labels, SeriesLike, Storage, is_stale
 from meshkit_chaos.promql.settings import EvaluationSettings
 from meshkit_chaos.promql.syntax_tree import Selector

@@ -12,7 +12,7 @@ from typing import Literal
 
 from msgspec import Struct
 
-from meshkit_chaos.promql.pattern import Pattern
+from meshkit_chaos.promql.label_regex import Pattern
 
 MatchOp = Literal["=", "!=", "=~", "!~"]
 Cardinality = Literal["one-to-one", "many-to-one", "one-to-many", "many-to-many"]

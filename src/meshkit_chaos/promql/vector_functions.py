@@ -6,8 +6,8 @@ from collections.abc import Callable, Sequence
 from typing import Final
 
 from meshkit_chaos.promql.arithmetic import maximum, minimum, round_to
+from meshkit_chaos.promql.label_regex import Pattern
 from meshkit_chaos.promql.label_sets import drop_metric_name, set_label
-from meshkit_chaos.promql.pattern import Pattern
 from meshkit_chaos.promql.query_results import Sample
 from meshkit_chaos.promql.series import Labels, label
 from meshkit_chaos.promql.syntax_tree import Node, Selector

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from xml.etree import ElementTree as ET
 
-from meshkit_chaos.journal.binary_facts import BinaryFacts
+from meshkit_chaos.journal.executable_info import BinaryFacts
 from meshkit_chaos.native.build_report import BuildReport, BuiltBinary
 from meshkit_chaos.native.compare import Difference
 from meshkit_chaos.report.junit import qualify_classname, to_xml_text

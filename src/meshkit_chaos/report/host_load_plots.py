@@ -6,8 +6,8 @@ from collections.abc import Callable, Iterator
 from typing import Final
 
 from meshkit_chaos.indicators import IndicatorPoint
-from meshkit_chaos.journal.record import Record
-from meshkit_chaos.judge.resource_shortages import (
+from meshkit_chaos.journal.run_record import Record
+from meshkit_chaos.judge.host_resource_shortages import (
     OTHERS_CPU_THRESHOLD,
     PRESSURE_THRESHOLDS,
     MachineUsage,

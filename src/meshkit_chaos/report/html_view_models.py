@@ -9,8 +9,8 @@ from markupsafe import Markup
 from msgspec import Struct
 
 from meshkit_chaos.journal import events as ev
-from meshkit_chaos.journal.binary_facts import is_simulated
-from meshkit_chaos.journal.record import Record
+from meshkit_chaos.journal.executable_info import is_simulated
+from meshkit_chaos.journal.run_record import Record
 from meshkit_chaos.judge.verdict import Finding, Measurement, Repetition, Verdict, VerdictName
 from meshkit_chaos.report.binary_builds import summarise_binary
 from meshkit_chaos.report.chart_axes import TimeAxis

@@ -17,7 +17,7 @@ from xml.etree import ElementTree as ET
 
 from msgspec import Struct
 
-from meshkit_chaos.journal.binary_facts import is_simulated
+from meshkit_chaos.journal.executable_info import is_simulated
 from meshkit_chaos.judge.verdict import Finding, InvocationVerdict, Repetition, Verdict, VerdictName, worst_verdict
 from meshkit_chaos.report.text_escaping import escape_unprintable, one_line
 from meshkit_chaos.report.wording import (

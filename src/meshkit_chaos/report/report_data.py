@@ -8,7 +8,7 @@ from typing import Protocol
 from msgspec.structs import replace
 
 from meshkit_chaos.indicators import IndicatorPoint
-from meshkit_chaos.journal.record import Record
+from meshkit_chaos.journal.run_record import Record
 from meshkit_chaos.judge.indicator_series import series_of
 from meshkit_chaos.judge.verdict import InvocationVerdict, Verdict
 from meshkit_chaos.slo import Band, Goodness, Indicator

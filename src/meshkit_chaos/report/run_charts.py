@@ -7,8 +7,8 @@ from typing import Final
 from markupsafe import Markup
 from msgspec import Struct
 
-from meshkit_chaos.journal.record import Record, fault_windows, phase_spans
-from meshkit_chaos.judge.measurement_origins import find_origins
+from meshkit_chaos.journal.run_record import Record, fault_windows, phase_spans
+from meshkit_chaos.judge.recovery_start_points import find_origins
 from meshkit_chaos.judge.verdict import Finding, Measurement
 from meshkit_chaos.report.chart_axes import TimeAxis
 from meshkit_chaos.report.event_descriptions import describe_targets

@@ -7,7 +7,7 @@ from typing import Final
 
 from markupsafe import Markup
 
-from meshkit_chaos.journal.record import FaultWindow, PhaseSpan
+from meshkit_chaos.journal.run_record import FaultWindow, PhaseSpan
 from meshkit_chaos.judge.verdict import Measurement, VerdictName
 from meshkit_chaos.report import svg
 from meshkit_chaos.report.chart_axes import TimeAxis

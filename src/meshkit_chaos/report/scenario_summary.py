@@ -6,7 +6,7 @@ from collections.abc import Iterable, Sequence
 
 from msgspec import Struct
 
-from meshkit_chaos.judge.idle_wait_outages import IDLE_WAIT_HINT
+from meshkit_chaos.judge.unevaluated_outages import IDLE_WAIT_HINT
 from meshkit_chaos.judge.verdict import Finding, Measurement, Repetition, Verdict
 from meshkit_chaos.report.wording import URGENCY, explain_run_verdict, find_run_hint, limit_usage
 

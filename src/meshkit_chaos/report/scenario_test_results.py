@@ -12,7 +12,7 @@ from xml.etree import ElementTree as ET
 
 from msgspec import Struct
 
-from meshkit_chaos.campaign.offset_sweep import OffsetSweep
+from meshkit_chaos.campaign.injection_offset_sweep import OffsetSweep
 from meshkit_chaos.campaign.scenario_tests import ScenarioTestResult, UntestedObjective, deciding_sentence
 from meshkit_chaos.json_codec import to_plain_data
 from meshkit_chaos.report.junit import to_xml_text

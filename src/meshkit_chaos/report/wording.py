@@ -7,13 +7,13 @@ from collections import Counter
 from collections.abc import Iterable, Sequence
 from typing import Final
 
-from meshkit_chaos.journal.binary_facts import is_simulated
-from meshkit_chaos.judge.environment_state import TORN_DOWN_HINT
+from meshkit_chaos.journal.executable_info import is_simulated
 from meshkit_chaos.judge.exit_code import exit_code
 from meshkit_chaos.judge.fault_free_runs import FAULT_FREE_ID
 from meshkit_chaos.judge.fault_free_scenario_hint import FAULT_FREE_HINT
+from meshkit_chaos.judge.final_environment_state import TORN_DOWN_HINT
+from meshkit_chaos.judge.host_overload_exemption import MACHINE_RESOURCES_ID
 from meshkit_chaos.judge.recovery_objectives import HOLD_LONGER
-from meshkit_chaos.judge.shortage_exemption import MACHINE_RESOURCES_ID
 from meshkit_chaos.judge.verdict import (
     EnvironmentName,
     Finding,

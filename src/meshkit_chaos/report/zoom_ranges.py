@@ -7,7 +7,7 @@ from typing import Final
 
 from msgspec import Struct
 
-from meshkit_chaos.journal.record import FaultWindow
+from meshkit_chaos.journal.run_record import FaultWindow
 from meshkit_chaos.report.chart_axes import TimeAxis
 from meshkit_chaos.report.indicator_plot import PlotMark
 

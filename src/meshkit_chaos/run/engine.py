@@ -11,7 +11,7 @@ from collections.abc import Awaitable, Callable, Coroutine
 from typing import Any, Final
 
 from meshkit_chaos.clock import Clock
-from meshkit_chaos.environments.gateway_watch import watch_gateway
+from meshkit_chaos.environments.gateway_outage_detector import watch_gateway
 from meshkit_chaos.environments.protocol import Environment
 from meshkit_chaos.errors import ChaosError, JournalUnwritable
 from meshkit_chaos.faults import CATALOGUE, MemberState
@@ -23,13 +23,13 @@ from meshkit_chaos.plan import STEADY_STATE_TIMEOUT, Plan, UntilNode
 from meshkit_chaos.run import state_machine_messages as do
 from meshkit_chaos.run.fault_executor import FaultExecutor
 from meshkit_chaos.run.live_indicators import NO_LAG, LiveIndicators
-from meshkit_chaos.run.member_deaths import DeathDetector
 from meshkit_chaos.run.observation_periods import revert_outage_waits, stay_outage_waits
 from meshkit_chaos.run.prerequisites import check_prerequisites
 from meshkit_chaos.run.sample_collection import FLUSH_EVERY_S, RunSampler, SampleCollector, SampleSink
 from meshkit_chaos.run.state_machine import State, expected_unavailable, step
 from meshkit_chaos.run.steady_state_monitor import SteadyStateMonitor, startup_indicators
 from meshkit_chaos.run.undo_and_verification import compare_with_fingerprint, ignore_digests
+from meshkit_chaos.run.unexpected_exits import DeathDetector
 from meshkit_chaos.scenario.kinds.registry import kind_of
 from meshkit_chaos.slo import Duration
 

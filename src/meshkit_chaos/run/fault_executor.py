@@ -32,8 +32,8 @@ from meshkit_chaos.plan import (
 )
 from meshkit_chaos.run import state_machine_messages as do
 from meshkit_chaos.run.active_injections import ActiveInjections
+from meshkit_chaos.run.member_start_detection import detect_start
 from meshkit_chaos.run.stall_detection import StallDetector
-from meshkit_chaos.run.start_detection import detect_start
 from meshkit_chaos.run.undo_and_verification import (
     compare_with_fingerprint,
     describe_not_running,

@@ -15,7 +15,7 @@ from meshkit_chaos.environments.protocol import Environment, RemembersDoubt
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.faults import Kill, LeverCall, MemberState, Resume, Start, lever_name
 from meshkit_chaos.journal import events as ev
-from meshkit_chaos.journal.record import FaultWindow, Record, fault_windows
+from meshkit_chaos.journal.run_record import FaultWindow, Record, fault_windows
 from meshkit_chaos.run.undo_and_verification import (
     compare_with_fingerprint,
     describe_not_ready,

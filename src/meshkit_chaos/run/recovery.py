@@ -16,9 +16,9 @@ from meshkit_chaos.clock import Clock, boot_id
 from meshkit_chaos.environments.kinds.driver import StandingEnvironment, load_driver
 from meshkit_chaos.environments.loader import open_environment
 from meshkit_chaos.environments.member_logs import LOGS
-from meshkit_chaos.environments.registry import environment_folder
+from meshkit_chaos.environments.persistent_registry import environment_folder
 from meshkit_chaos.environments.secret_leaks import build_event_redactor, find_leaks
-from meshkit_chaos.environments.state import (
+from meshkit_chaos.environments.state_directory import (
     Quarantine,
     clear_open_run,
     hold_lease,
@@ -29,7 +29,7 @@ from meshkit_chaos.environments.state import (
 )
 from meshkit_chaos.errors import CannotRun, JournalDamaged, JournalUnwritable
 from meshkit_chaos.journal import events as ev
-from meshkit_chaos.journal.record import Record, fault_windows, outstanding_faults
+from meshkit_chaos.journal.run_record import Record, fault_windows, outstanding_faults
 from meshkit_chaos.journal.store import Journal, read_journal
 from meshkit_chaos.run.member_restoration import UNDO_TIMEOUT_NS, MemberRestorer
 from meshkit_chaos.scenario.kinds.registry import is_deployed, kind_of

@@ -13,7 +13,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final
 
-from meshkit_chaos.environments.processes import read_process_stat
+from meshkit_chaos.environments.marked_processes import read_process_stat
 from meshkit_chaos.environments.syscalls import pidfd_open
 from meshkit_chaos.errors import CannotRun
 

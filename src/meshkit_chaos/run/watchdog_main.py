@@ -19,10 +19,10 @@ from pathlib import Path
 from typing import Final
 
 from meshkit_chaos.clock import Clock, SystemClock
-from meshkit_chaos.environments.processes import read_process_stat
+from meshkit_chaos.environments.marked_processes import read_process_stat
 from meshkit_chaos.environments.syscalls import pidfd_open, pidfd_send_signal
 from meshkit_chaos.journal import events as ev
-from meshkit_chaos.journal.record import Record, outstanding_faults
+from meshkit_chaos.journal.run_record import Record, outstanding_faults
 from meshkit_chaos.journal.tail import JournalTail
 from meshkit_chaos.run.watchdog import COMMAND_PROCESS
 from meshkit_chaos.run.watchdog_rollback import WatchdogRollback

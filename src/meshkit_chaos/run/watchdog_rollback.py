@@ -16,7 +16,7 @@ import msgspec
 
 from meshkit_chaos.clock import Clock, format_iso
 from meshkit_chaos.environments.kinds.driver import load_driver
-from meshkit_chaos.environments.state import (
+from meshkit_chaos.environments.state_directory import (
     STATE,
     EnvironmentState,
     OpenRun,
@@ -27,7 +27,7 @@ from meshkit_chaos.environments.state import (
     save_state,
 )
 from meshkit_chaos.errors import ChaosError, EnvironmentBusy
-from meshkit_chaos.journal.record import Record
+from meshkit_chaos.journal.run_record import Record
 from meshkit_chaos.run.recovery import RecoveryOptions, RecoveryResult, is_cleaned_up, resolve_environment_folder, undo_run
 from meshkit_chaos.run.retry_backoff import RetryStatus, retry_until_done
 from meshkit_chaos.scenario.kinds.registry import kind_of

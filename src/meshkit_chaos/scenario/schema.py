@@ -13,7 +13,7 @@ from typing import Any, Final, Literal
 
 from pydantic.json_schema import GenerateJsonSchema
 
-from meshkit_chaos.config.annotations import TYPE_TITLE_KEY
+from meshkit_chaos.config.field_annotations import TYPE_TITLE_KEY
 from meshkit_chaos.config.strict_model import StrictModel, core_schema_of
 from meshkit_chaos.scenario.grammar.checks import CheckText
 from meshkit_chaos.scenario.grammar.scenario_tests import TestsText

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from meshkit_chaos.promql.label_view import ScrapeConfig
+from meshkit_chaos.promql.label_translation import ScrapeConfig
 from meshkit_chaos.scenario.environment import EnvironmentDescription
 
 

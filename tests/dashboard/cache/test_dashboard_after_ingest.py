@@ -21,16 +21,16 @@ from meshkit_chaos.clock import ManualClock
 from meshkit_chaos.dashboard.cache.query_cache import CachedReader
 from meshkit_chaos.dashboard.data_sources import DashboardSettings, DataSources
 from meshkit_chaos.dashboard.monitoring.status_feeds import StatusFeeds
+from meshkit_chaos.dashboard.page_router import PAGES, Site
 from meshkit_chaos.dashboard.server.api import ENDPOINTS, Api, call_endpoint
-from meshkit_chaos.dashboard.site import PAGES, Site
 from meshkit_chaos.history import index_writes
 from meshkit_chaos.history.change_tracking import changed_since, is_visible_in_snapshot
 from meshkit_chaos.history.data_model import OverviewReader, PastInvocation, PastScenario, ResultCell, ResultQuery
 from meshkit_chaos.history.database import Database
 from meshkit_chaos.history.in_memory import MemoryHistory
-from meshkit_chaos.history.invalidation_marks import Mark
-from meshkit_chaos.history.locations import open_history_at
-from meshkit_chaos.history.overview_reader import DatabaseOverview
+from meshkit_chaos.history.location_parser import open_history_at
+from meshkit_chaos.history.run_invalidations import Mark
+from meshkit_chaos.history.summary_reader import DatabaseOverview
 from meshkit_chaos.judge.verdict import VerdictName
 from thoroughness import examples, thorough
 

@@ -23,7 +23,7 @@ from meshkit_chaos.history import index_writes, migrations
 from meshkit_chaos.history.change_tracking import changed_since
 from meshkit_chaos.history.database import Database
 from meshkit_chaos.history.index_tables import results
-from meshkit_chaos.history.locations import open_history_at
+from meshkit_chaos.history.location_parser import open_history_at
 
 
 @contextlib.contextmanager

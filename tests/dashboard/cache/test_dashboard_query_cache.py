@@ -20,8 +20,8 @@ from meshkit_chaos.dashboard.cache.query_cache import CachedReader, VersionedCac
 from meshkit_chaos.gate.decision import Decision
 from meshkit_chaos.history.change_tracking import changed_since
 from meshkit_chaos.history.data_model import ResultCell, ResultQuery
-from meshkit_chaos.history.locations import open_history_at
-from meshkit_chaos.history.overview_reader import DatabaseOverview
+from meshkit_chaos.history.location_parser import open_history_at
+from meshkit_chaos.history.summary_reader import DatabaseOverview
 
 PATIENT = 60.0
 DECISION = decided(history(result("pass")))

@@ -15,14 +15,14 @@ from msgspec import structs
 from meshkit_chaos.clock import ManualClock
 from meshkit_chaos.dashboard.compare.release_comparison import ReleaseResults, compare_releases, find_best_release
 from meshkit_chaos.dashboard.data_sources import DashboardSettings, DataSources
+from meshkit_chaos.dashboard.page_router import Site
 from meshkit_chaos.dashboard.shared import paths
 from meshkit_chaos.dashboard.shared.releases import Release
-from meshkit_chaos.dashboard.site import Site
-from meshkit_chaos.history.bundle_extraction import open_stored_results
+from meshkit_chaos.history.archive_extraction import open_stored_results
 from meshkit_chaos.history.data_model import PastScenario, ResultQuery
 from meshkit_chaos.history.in_memory import MemoryHistory
-from meshkit_chaos.history.overview_reader import DatabaseOverview
-from meshkit_chaos.history.result_cells import summarise_as_cell
+from meshkit_chaos.history.result_summaries import summarise_as_cell
+from meshkit_chaos.history.summary_reader import DatabaseOverview
 from meshkit_chaos.judge.verdict import VerdictName
 
 

@@ -9,8 +9,8 @@ from msgspec import structs
 from meshkit_chaos.clock import ManualClock
 from meshkit_chaos.dashboard.coverage.page import CoverageMatrix, build_coverage_matrix
 from meshkit_chaos.dashboard.data_sources import DashboardSettings, DataSources
+from meshkit_chaos.dashboard.page_router import Site
 from meshkit_chaos.dashboard.shared import paths
-from meshkit_chaos.dashboard.site import Site
 from meshkit_chaos.history.data_model import PastScenario
 from meshkit_chaos.judge.verdict import VerdictName
 from meshkit_chaos.slo import Duration

@@ -11,8 +11,8 @@ from gate_worlds import NOW, SECOND, history, result
 from meshkit_chaos.clock import ManualClock
 from meshkit_chaos.dashboard.data_sources import DashboardSettings, DataSources
 from meshkit_chaos.dashboard.deliveries.page import MAX_ROWS, NEWEST_DELIVERIES
+from meshkit_chaos.dashboard.page_router import Site
 from meshkit_chaos.dashboard.shared import paths
-from meshkit_chaos.dashboard.site import Site
 from meshkit_chaos.notify.delivery_types import Delivery, DeliveryState, NotifyAction
 from meshkit_chaos.notify.message_content import Message
 

@@ -13,8 +13,8 @@ from meshkit_chaos.clock import ManualClock
 from meshkit_chaos.dashboard.data_sources import DashboardSettings, DataSources, GateFiles
 from meshkit_chaos.dashboard.gate.decision_log import MAX_ENTRIES, build_decision_log
 from meshkit_chaos.dashboard.gate.page import build_gate_page
+from meshkit_chaos.dashboard.page_router import Site
 from meshkit_chaos.dashboard.shared import paths
-from meshkit_chaos.dashboard.site import Site
 from meshkit_chaos.gate.audit_log import GENESIS_HASH, LogEntry, seal_entry, verify_log
 from meshkit_chaos.gate.overrides import Overrides
 from meshkit_chaos.history.in_memory import MemoryHistory

@@ -13,14 +13,14 @@ from hypothesis import strategies as st
 
 from meshkit_chaos.clock import ManualClock
 from meshkit_chaos.dashboard.cache.query_cache import CachedReader
-from meshkit_chaos.dashboard.changes.suspect_builds import SCENARIO_RESULTS
+from meshkit_chaos.dashboard.change_detection.suspect_builds import SCENARIO_RESULTS
 from meshkit_chaos.dashboard.data_sources import GRID_COLUMNS, DashboardSettings, DataSources
 from meshkit_chaos.dashboard.gate.page import MAX_ITEMS
 from meshkit_chaos.dashboard.grid.page import render_all_grid_subpages
+from meshkit_chaos.dashboard.page_router import PAGES, Site
 from meshkit_chaos.dashboard.scenario.page import render_all_older_results_pages
 from meshkit_chaos.dashboard.shared import paths
 from meshkit_chaos.dashboard.shared.pagination import find_page_span, find_page_starts, paginate_rows
-from meshkit_chaos.dashboard.site import PAGES, Site
 from meshkit_chaos.dashboard.static_export import export_site
 from meshkit_chaos.gate.policy import Policy
 from meshkit_chaos.history.data_model import OverviewReader, PastScenario

@@ -20,8 +20,8 @@ from meshkit_chaos.dashboard.monitoring.grafana import (
     render_grafana_files,
 )
 from meshkit_chaos.dashboard.monitoring.status_feeds import StatusFeeds
+from meshkit_chaos.dashboard.page_router import Site
 from meshkit_chaos.dashboard.shared.paths import encode_name
-from meshkit_chaos.dashboard.site import Site
 from meshkit_chaos.dashboard.static_export import export_site
 from meshkit_chaos.history.in_memory import MemoryHistory
 

@@ -26,7 +26,7 @@ from test_dashboard_pages import HOSTILE, NIGHTLY
 from meshkit_chaos.clock import ManualClock
 from meshkit_chaos.dashboard.monitoring.alert_rules import render_alert_rules
 from meshkit_chaos.dashboard.monitoring.grafana import build_grafana_dashboard
-from meshkit_chaos.history.locations import open_history_at
+from meshkit_chaos.history.location_parser import open_history_at
 
 pytestmark = [
     pytest.mark.slow,

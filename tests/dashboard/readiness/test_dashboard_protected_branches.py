@@ -11,9 +11,9 @@ from msgspec import structs
 from meshkit_chaos.clock import ManualClock
 from meshkit_chaos.dashboard.data_sources import DashboardSettings, DataSources, GateFiles
 from meshkit_chaos.dashboard.monitoring.badges import render_release_badge
+from meshkit_chaos.dashboard.page_router import Site
 from meshkit_chaos.dashboard.readiness.page import load_readiness
 from meshkit_chaos.dashboard.shared import paths
-from meshkit_chaos.dashboard.site import Site
 from meshkit_chaos.history.data_model import PastScenario
 from meshkit_chaos.history.scenario_renames import RenamingReader, current_ids
 from meshkit_chaos.judge.verdict import VerdictName

@@ -19,16 +19,16 @@ from test_dashboard_xss import CORPUS, Shape
 
 from meshkit_chaos.clock import ManualClock
 from meshkit_chaos.dashboard.data_sources import DashboardSettings, DataSources
+from meshkit_chaos.dashboard.page_router import Site
 from meshkit_chaos.dashboard.run.log_volume_chart import MAX_LANES, Lane, draw_log_lanes
 from meshkit_chaos.dashboard.run.member_logs import _distance_to_fault
 from meshkit_chaos.dashboard.shared.downloads import load_download
-from meshkit_chaos.dashboard.site import Site
 from meshkit_chaos.dashboard.static_export import collect_evidence_files, export_site
-from meshkit_chaos.history.bundle_extraction import open_stored_results
+from meshkit_chaos.history.archive_extraction import open_stored_results
 from meshkit_chaos.history.data_model import ResultQuery
+from meshkit_chaos.history.history_store import History
 from meshkit_chaos.history.member_logs import read_logs, unpack_logs
-from meshkit_chaos.history.overview_reader import DatabaseOverview
-from meshkit_chaos.history.repository import History
+from meshkit_chaos.history.summary_reader import DatabaseOverview
 from meshkit_chaos.json_codec import encode
 from meshkit_chaos.report.chart_axes import TimeAxis
 

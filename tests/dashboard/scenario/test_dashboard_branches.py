@@ -9,11 +9,11 @@ from gate_worlds import NOW, SECOND, history, one_run, policy, result
 
 from meshkit_chaos.clock import ManualClock
 from meshkit_chaos.dashboard.data_sources import DashboardSettings, DataSources
-from meshkit_chaos.dashboard.scenario.gate_power import estimate_gate_power
+from meshkit_chaos.dashboard.page_router import Site
+from meshkit_chaos.dashboard.scenario.gate_statistical_power import estimate_gate_power
 from meshkit_chaos.dashboard.scenario.result_rows import build_result_rows, describe_repeats
 from meshkit_chaos.dashboard.shared import paths
 from meshkit_chaos.dashboard.shared.branches import group_by_branch
-from meshkit_chaos.dashboard.site import Site
 from meshkit_chaos.history.data_model import PastScenario
 from meshkit_chaos.judge.verdict import VerdictName
 

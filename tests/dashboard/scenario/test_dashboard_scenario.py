@@ -12,22 +12,22 @@ from gate_worlds import HOUR, NOW, SECOND, history, one_run, overrides, policy, 
 from msgspec import structs
 
 from meshkit_chaos.clock import ManualClock
-from meshkit_chaos.dashboard.changes.lasting_changes import (
+from meshkit_chaos.dashboard.change_detection.lasting_changes import (
     RunWithResult,
     describe_suspects,
     find_lasting_changes,
     runs_oldest_first,
 )
-from meshkit_chaos.dashboard.changes.suspect_builds import explain_failure
+from meshkit_chaos.dashboard.change_detection.suspect_builds import explain_failure
 from meshkit_chaos.dashboard.data_sources import DashboardSettings, DataSources, GateFiles
-from meshkit_chaos.dashboard.scenario.gate_power import estimate_gate_power
+from meshkit_chaos.dashboard.page_router import Site
+from meshkit_chaos.dashboard.scenario.gate_statistical_power import estimate_gate_power
 from meshkit_chaos.dashboard.scenario.release_times import summarize_release_times
 from meshkit_chaos.dashboard.scenario.result_rows import build_result_rows, describe_repeats
 from meshkit_chaos.dashboard.scenario.scenario_events import MAX_EVENTS, collect_scenario_events
 from meshkit_chaos.dashboard.scenario.trend_chart import EventMark, TimedRun, collect_timed_runs, draw_trend_chart
 from meshkit_chaos.dashboard.shared import paths
 from meshkit_chaos.dashboard.shared.display_formats import build_compare_url, format_failure_rate
-from meshkit_chaos.dashboard.site import Site
 from meshkit_chaos.gate.audit_log import GENESIS_HASH, LogEntry, seal_entry
 from meshkit_chaos.history.data_model import PastRun, PastScenario
 from meshkit_chaos.json_codec import encode

@@ -9,10 +9,10 @@ from gate_worlds import NOW, history, one_run, overrides, result
 
 from meshkit_chaos.clock import ManualClock
 from meshkit_chaos.dashboard.data_sources import DashboardSettings, DataSources, GateFiles
+from meshkit_chaos.dashboard.page_router import Site
 from meshkit_chaos.dashboard.search.entries import MAX_MATCHES, VISIBLE_ENTRIES
 from meshkit_chaos.dashboard.search.page import build_search_page
 from meshkit_chaos.dashboard.shared import paths
-from meshkit_chaos.dashboard.site import Site
 from meshkit_chaos.gate.audit_log import GENESIS_HASH, LogEntry, seal_entry
 from meshkit_chaos.gate.overrides import Overrides
 from meshkit_chaos.history.data_model import PastScenario

@@ -12,7 +12,7 @@ from gate_worlds import NOW, history, result
 
 from meshkit_chaos.clock import ManualClock
 from meshkit_chaos.dashboard.data_sources import DashboardSettings, DataSources, GateFiles
-from meshkit_chaos.dashboard.site import Site
+from meshkit_chaos.dashboard.page_router import Site
 from meshkit_chaos.errors import HistoryProblem
 
 HOSTILE = "<script>alert(1)</script>"

@@ -12,7 +12,7 @@ from typing import Final
 
 from msgspec import Struct
 
-from meshkit_chaos.dashboard.changes.change_points import slowdown_p_value
+from meshkit_chaos.dashboard.change_detection.change_points import slowdown_p_value
 from meshkit_chaos.dashboard.compare.comparison_table import CompareRow, ComparisonSide, ComparisonTable
 from meshkit_chaos.dashboard.shared import paths
 from meshkit_chaos.dashboard.shared.display_formats import format_failure_rate, format_median_time

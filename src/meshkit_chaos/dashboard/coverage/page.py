@@ -17,12 +17,12 @@ from meshkit_chaos.dashboard.readiness.readiness_table import NO_MODULE
 from meshkit_chaos.dashboard.shared import paths
 from meshkit_chaos.dashboard.shared.display_formats import format_day
 from meshkit_chaos.faults import CATALOGUE
-from meshkit_chaos.gate.evidence import CLOCK_TOLERANCE
+from meshkit_chaos.gate.evidence_collection import CLOCK_TOLERANCE
 from meshkit_chaos.gate.overrides import is_glob
 from meshkit_chaos.gate.scenario_selection import counts_as_exercise
 from meshkit_chaos.history.data_model import PastScenario, ResultQuery
 from meshkit_chaos.report.text_escaping import one_line
-from meshkit_chaos.scenario.names import first_spellings, name_key
+from meshkit_chaos.scenario.name_comparison import first_spellings, name_key
 from meshkit_chaos.slo import Duration
 from meshkit_chaos.text_formatting import format_count
 

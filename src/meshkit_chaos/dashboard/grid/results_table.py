@@ -18,11 +18,11 @@ from meshkit_chaos.dashboard.shared.display_formats import format_day, format_ti
 from meshkit_chaos.dashboard.shared.night_columns import NightColumn
 from meshkit_chaos.dashboard.shared.pagination import paginate_rows
 from meshkit_chaos.dashboard.shared.paths import encode_name
-from meshkit_chaos.history.cluster_results import cluster_of
 from meshkit_chaos.history.data_model import PastScenario, ResultCell
+from meshkit_chaos.history.results_by_cluster import cluster_of
 from meshkit_chaos.judge.verdict import VerdictName
 from meshkit_chaos.report.wording import URGENCY, VERDICT_LABELS
-from meshkit_chaos.scenario.names import name_key
+from meshkit_chaos.scenario.name_comparison import name_key
 
 CellStatus = VerdictName | Literal["missing", "gap", "none"]
 """The status of a grid cell: a verdict, or the reason why there is none.

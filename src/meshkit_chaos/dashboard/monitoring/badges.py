@@ -14,11 +14,11 @@ from meshkit_chaos.dashboard.monitoring.latest_results import Latest, VerdictOrM
 from meshkit_chaos.dashboard.readiness.readiness_table import Readiness, ReadinessCell
 from meshkit_chaos.dashboard.readiness.release_status import STATUS_LABELS, STATUS_TONES
 from meshkit_chaos.dashboard.shared.display_formats import format_day
-from meshkit_chaos.gate.evidence import CLOCK_TOLERANCE
+from meshkit_chaos.gate.evidence_collection import CLOCK_TOLERANCE
 from meshkit_chaos.judge.verdict import VerdictName
 from meshkit_chaos.report.text_escaping import one_line, truncate
 from meshkit_chaos.report.wording import VERDICT_LABELS, VERDICT_SYMBOLS
-from meshkit_chaos.scenario.names import same_name
+from meshkit_chaos.scenario.name_comparison import same_name
 from meshkit_chaos.slo import Duration
 from meshkit_chaos.text_formatting import format_count, format_lower_bound, format_upper_bound
 

@@ -10,9 +10,9 @@ from typing import Literal
 
 from msgspec import Struct
 
-from meshkit_chaos.history.cluster_results import deciding_result, with_failing_cluster
 from meshkit_chaos.history.data_model import OverviewReader, PastInvocation, PastObjective, PastScenario, ResultQuery
-from meshkit_chaos.history.result_cells import slowness_key
+from meshkit_chaos.history.result_summaries import slowness_key
+from meshkit_chaos.history.results_by_cluster import deciding_result, with_failing_cluster
 from meshkit_chaos.judge.verdict import VerdictName
 
 VerdictOrMissing = VerdictName | Literal["missing"]

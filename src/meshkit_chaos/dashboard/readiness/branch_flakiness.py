@@ -10,9 +10,9 @@ from typing import Final
 
 from msgspec import Struct
 
-from meshkit_chaos.dashboard.readiness.waivers import Waivers
+from meshkit_chaos.dashboard.readiness.overridden_failures import Waivers
 from meshkit_chaos.dashboard.shared.display_formats import format_day
-from meshkit_chaos.gate.fix_confirmation import REQUIRED_PASSES
+from meshkit_chaos.gate.intermittent_failure_fixes import REQUIRED_PASSES
 from meshkit_chaos.history.data_model import PastInvocation, ResultCell
 from meshkit_chaos.text_formatting import format_count
 

@@ -12,7 +12,7 @@ from math import inf
 
 from msgspec import Struct
 
-from meshkit_chaos.dashboard.changes.change_points import slowdown_p_value
+from meshkit_chaos.dashboard.change_detection.change_points import slowdown_p_value
 from meshkit_chaos.dashboard.shared.releases import Release
 from meshkit_chaos.gate.exact_statistics import TimeInterval, interval_median
 from meshkit_chaos.history.data_model import ResultCell

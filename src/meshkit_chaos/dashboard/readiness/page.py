@@ -5,8 +5,9 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Final
 
-from meshkit_chaos.dashboard.changes.suspect_builds import SCENARIO_RESULTS, FailureExplanation, explain_failure
+from meshkit_chaos.dashboard.change_detection.suspect_builds import SCENARIO_RESULTS, FailureExplanation, explain_failure
 from meshkit_chaos.dashboard.data_sources import RECENT_INVOCATIONS, SEARCHED_INVOCATIONS, DataSources
+from meshkit_chaos.dashboard.readiness.overridden_failures import Waivers, find_waivers
 from meshkit_chaos.dashboard.readiness.readiness_table import Readiness, ReleaseSummary, build_readiness, required_modules
 from meshkit_chaos.dashboard.readiness.release_status import (
     STATUS_LABELS,
@@ -15,7 +16,6 @@ from meshkit_chaos.dashboard.readiness.release_status import (
     WORST_FIRST,
     ScenarioStatus,
 )
-from meshkit_chaos.dashboard.readiness.waivers import Waivers, find_waivers
 from meshkit_chaos.dashboard.shared import paths
 from meshkit_chaos.dashboard.shared.environment_states import build_environment_warnings
 from meshkit_chaos.dashboard.shared.releases import OTHER, group_releases, make_branch_ranker, select_recent_invocations

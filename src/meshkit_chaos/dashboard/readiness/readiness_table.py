@@ -14,6 +14,7 @@ from urllib.parse import quote
 from msgspec import Struct
 
 from meshkit_chaos.dashboard.readiness.branch_flakiness import RecentNights, summarize_recent_nights
+from meshkit_chaos.dashboard.readiness.overridden_failures import NO_WAIVERS, Waivers
 from meshkit_chaos.dashboard.readiness.release_status import (
     NON_BLOCKING,
     STATUS_TONES,
@@ -22,7 +23,6 @@ from meshkit_chaos.dashboard.readiness.release_status import (
     Status,
     StatusEvaluator,
 )
-from meshkit_chaos.dashboard.readiness.waivers import NO_WAIVERS, Waivers
 from meshkit_chaos.dashboard.shared import paths
 from meshkit_chaos.dashboard.shared.branches import branch_of
 from meshkit_chaos.dashboard.shared.display_formats import format_day
@@ -31,7 +31,7 @@ from meshkit_chaos.gate.overrides import is_glob
 from meshkit_chaos.gate.policy import Policy
 from meshkit_chaos.history.data_model import PastInvocation, PastScenario, ResultCell
 from meshkit_chaos.judge.verdict import VerdictName
-from meshkit_chaos.scenario.names import first_spellings, name_key
+from meshkit_chaos.scenario.name_comparison import first_spellings, name_key
 from meshkit_chaos.slo import Duration
 from meshkit_chaos.text_formatting import format_count
 

@@ -13,17 +13,17 @@ from typing import Final, Literal, NamedTuple
 
 from msgspec import Struct
 
-from meshkit_chaos.dashboard.changes.change_points import FALSE_ALARM_RATE
-from meshkit_chaos.dashboard.changes.suspect_builds import find_failure_streak
+from meshkit_chaos.dashboard.change_detection.change_points import FALSE_ALARM_RATE
+from meshkit_chaos.dashboard.change_detection.suspect_builds import find_failure_streak
 from meshkit_chaos.dashboard.readiness.branch_flakiness import passes_may_be_luck
 from meshkit_chaos.dashboard.readiness.median_times import MedianTimes, compare_median_times
-from meshkit_chaos.dashboard.readiness.waivers import NO_WAIVERS, Waiver, Waivers
+from meshkit_chaos.dashboard.readiness.overridden_failures import NO_WAIVERS, Waiver, Waivers
 from meshkit_chaos.dashboard.shared import paths
 from meshkit_chaos.dashboard.shared.display_formats import build_compare_url, format_day, format_time_suffix, short_build_name
 from meshkit_chaos.dashboard.shared.releases import Release
-from meshkit_chaos.gate.evidence import CLOCK_TOLERANCE
-from meshkit_chaos.history.cluster_results import cluster_of, cluster_series
+from meshkit_chaos.gate.evidence_collection import CLOCK_TOLERANCE
 from meshkit_chaos.history.data_model import PastInvocation, PastScenario, ResultCell
+from meshkit_chaos.history.results_by_cluster import cluster_of, cluster_series
 from meshkit_chaos.judge.verdict import VerdictName
 from meshkit_chaos.slo import Duration
 

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from msgspec import Struct
 
-from meshkit_chaos.campaign.results import Results
+from meshkit_chaos.campaign.result_loader import Results
 from meshkit_chaos.history.evidence_files import digest
 from meshkit_chaos.history.member_logs import LogArchive
 from meshkit_chaos.journal.store import JOURNAL, SAMPLES

@@ -17,7 +17,7 @@ from msgspec import Struct
 from meshkit_chaos.dashboard.run.log_alignment import LogLine, MemberLog, RunClock, parse_member_log
 from meshkit_chaos.dashboard.run.log_volume_chart import Lane, draw_log_lanes
 from meshkit_chaos.history.member_logs import LogArchive, LogFileInfo
-from meshkit_chaos.journal.record import Record, fault_windows, phase_spans
+from meshkit_chaos.journal.run_record import Record, fault_windows, phase_spans
 from meshkit_chaos.report.chart_axes import TimeAxis
 from meshkit_chaos.report.event_descriptions import format_members
 from meshkit_chaos.report.event_descriptions import format_offset_fixed as since_zero

@@ -9,7 +9,7 @@ from collections.abc import Iterator, Mapping
 
 from msgspec import Struct, structs
 
-from meshkit_chaos.campaign.results import Results
+from meshkit_chaos.campaign.result_loader import Results
 from meshkit_chaos.dashboard.data_sources import DataSources
 from meshkit_chaos.dashboard.run.evidence_files import EvidenceFile, list_evidence_files
 from meshkit_chaos.dashboard.run.member_logs import RunLogs, build_run_logs
@@ -18,7 +18,7 @@ from meshkit_chaos.dashboard.shared.display_formats import format_minute
 from meshkit_chaos.dashboard.shared.runs_in_progress import RunInProgress
 from meshkit_chaos.history.data_model import InvocationResults, PastRun, PastScenario
 from meshkit_chaos.history.member_logs import LogArchive
-from meshkit_chaos.journal.record import Record
+from meshkit_chaos.journal.run_record import Record
 from meshkit_chaos.judge.verdict import Verdict
 from meshkit_chaos.report.html_view_models import RunView, build_run_views
 from meshkit_chaos.report.report_data import InvocationReport, build_run_report

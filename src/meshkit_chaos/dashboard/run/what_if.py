@@ -10,9 +10,9 @@ from typing import Final
 
 from msgspec import Struct, structs
 
-from meshkit_chaos.campaign.results import Results
+from meshkit_chaos.campaign.result_loader import Results
 from meshkit_chaos.errors import UsageError
-from meshkit_chaos.judge.judge import judge
+from meshkit_chaos.judge.run_evaluation import judge
 from meshkit_chaos.judge.verdict import Finding, VerdictName
 from meshkit_chaos.slo import Duration
 

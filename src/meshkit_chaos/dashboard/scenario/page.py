@@ -11,14 +11,14 @@ from typing import Final
 
 from msgspec import Struct
 
-from meshkit_chaos.dashboard.changes.suspect_builds import SCENARIO_RESULTS
+from meshkit_chaos.dashboard.change_detection.suspect_builds import SCENARIO_RESULTS
 from meshkit_chaos.dashboard.data_sources import RECENT_DELIVERIES, DataSources
 from meshkit_chaos.dashboard.scenario.view_model import ScenarioContext, build_scenario_page
 from meshkit_chaos.dashboard.shared import paths
 from meshkit_chaos.dashboard.shared.display_formats import format_minute, format_time_suffix, short_subject_name
-from meshkit_chaos.history.cluster_results import with_failing_cluster
 from meshkit_chaos.history.data_model import PastScenario, ResultQuery
-from meshkit_chaos.history.result_cells import summarise_as_cell
+from meshkit_chaos.history.result_summaries import summarise_as_cell
+from meshkit_chaos.history.results_by_cluster import with_failing_cluster
 from meshkit_chaos.judge.verdict import VerdictName
 
 OLDER_PER_PAGE: Final = 200

@@ -12,7 +12,7 @@ from typing import Final
 from markupsafe import Markup
 from msgspec import Struct
 
-from meshkit_chaos.dashboard.changes.lasting_changes import RunWithResult
+from meshkit_chaos.dashboard.change_detection.lasting_changes import RunWithResult
 from meshkit_chaos.dashboard.scenario.trend_chart import TimedRun
 from meshkit_chaos.dashboard.shared.display_formats import format_day, format_failure_rate, format_median_time
 from meshkit_chaos.gate.exact_statistics import TimeInterval, interval_median

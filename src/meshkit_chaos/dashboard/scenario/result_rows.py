@@ -15,7 +15,7 @@ from meshkit_chaos.dashboard.shared import paths
 from meshkit_chaos.dashboard.shared.branches import branch_of, format_branch_name
 from meshkit_chaos.dashboard.shared.display_formats import format_build_name, format_day, format_minute
 from meshkit_chaos.history.data_model import PastScenario, ResultCell
-from meshkit_chaos.history.result_cells import summarise_as_cell
+from meshkit_chaos.history.result_summaries import summarise_as_cell
 from meshkit_chaos.judge.verdict import VerdictName
 from meshkit_chaos.text_formatting import format_count, format_measured_time
 

@@ -13,7 +13,7 @@ from typing import Final
 from markupsafe import Markup
 from msgspec import Struct
 
-from meshkit_chaos.dashboard.changes.lasting_changes import RunWithResult
+from meshkit_chaos.dashboard.change_detection.lasting_changes import RunWithResult
 from meshkit_chaos.dashboard.shared.display_formats import format_day
 from meshkit_chaos.judge.verdict import VerdictName
 from meshkit_chaos.report import svg

@@ -8,15 +8,15 @@ from typing import Final
 from markupsafe import Markup
 from msgspec import Struct
 
-from meshkit_chaos.dashboard.changes.lasting_changes import (
+from meshkit_chaos.dashboard.change_detection.lasting_changes import (
     LastingChange,
     RunWithResult,
     describe_suspects,
     find_lasting_changes,
     runs_oldest_first,
 )
-from meshkit_chaos.dashboard.changes.suspect_builds import find_explaining_change, find_failure_streak
-from meshkit_chaos.dashboard.scenario.gate_power import GatePower, estimate_gate_power
+from meshkit_chaos.dashboard.change_detection.suspect_builds import find_explaining_change, find_failure_streak
+from meshkit_chaos.dashboard.scenario.gate_statistical_power import GatePower, estimate_gate_power
 from meshkit_chaos.dashboard.scenario.release_times import (
     ReleaseTimes,
     choose_release_key,
@@ -44,12 +44,12 @@ from meshkit_chaos.dashboard.shared.branches import (
 from meshkit_chaos.dashboard.shared.display_formats import format_build_name, format_day, format_failure_rate, format_minute
 from meshkit_chaos.dashboard.shared.releases import TRUNK, make_branch_ranker
 from meshkit_chaos.gate.audit_log import LogEntry
-from meshkit_chaos.gate.evidence import CLOCK_TOLERANCE
+from meshkit_chaos.gate.evidence_collection import CLOCK_TOLERANCE
 from meshkit_chaos.gate.overrides import Override
 from meshkit_chaos.gate.policy import Policy
-from meshkit_chaos.history.cluster_results import cluster_series, deciding_result, prefix_with_cluster
 from meshkit_chaos.history.data_model import PastScenario
 from meshkit_chaos.history.injection_windows import describe_offsets, offset_coverage
+from meshkit_chaos.history.results_by_cluster import cluster_series, deciding_result, prefix_with_cluster
 from meshkit_chaos.judge.verdict import VerdictName
 from meshkit_chaos.notify.delivery_types import Delivery
 from meshkit_chaos.report.injection_offset_plot import plot_injection_offsets

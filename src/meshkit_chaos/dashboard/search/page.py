@@ -35,7 +35,7 @@ from meshkit_chaos.gate.overrides import Override
 from meshkit_chaos.history.data_model import PastInvocation, PastScenario, ResultQuery
 from meshkit_chaos.notify.delivery_types import Delivery
 from meshkit_chaos.report.text_escaping import one_line
-from meshkit_chaos.scenario.names import first_spellings, name_key
+from meshkit_chaos.scenario.name_comparison import first_spellings, name_key
 from meshkit_chaos.text_formatting import format_count
 
 BUILDS_SEARCHED: Final = 500

@@ -30,6 +30,7 @@ from starlette.types import ASGIApp, Receive, Scope, Send
 from meshkit_chaos.dashboard.cache.background_gate import RenderTracker
 from meshkit_chaos.dashboard.monitoring import badges, metrics
 from meshkit_chaos.dashboard.monitoring.status_feeds import StatusFeeds
+from meshkit_chaos.dashboard.page_router import Site
 from meshkit_chaos.dashboard.server.api import (
     API_ROOT,
     ENDPOINTS,
@@ -44,7 +45,6 @@ from meshkit_chaos.dashboard.shared import paths
 from meshkit_chaos.dashboard.shared.downloads import Download
 from meshkit_chaos.dashboard.shared.runs_in_progress import RunWatcher, format_server_sent_events
 from meshkit_chaos.dashboard.shared.template_renderer import content_security_policy
-from meshkit_chaos.dashboard.site import Site
 from meshkit_chaos.errors import ChaosError, UsageError
 from meshkit_chaos.json_codec import encode
 

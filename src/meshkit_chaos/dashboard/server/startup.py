@@ -16,7 +16,7 @@ from meshkit_chaos.logs import logger
 
 if TYPE_CHECKING:
     from meshkit_chaos.dashboard.server.app import ServerComponents
-    from meshkit_chaos.history.repository import History
+    from meshkit_chaos.history.history_store import History
 
 GC_THRESHOLDS: Final = (100_000, 50, 100)
 """The garbage collector's thresholds.
@@ -93,12 +93,12 @@ def build_server_parts(
     ``names`` are the host names that it accepts in addition to loopback and ``host``.
     """
     from meshkit_chaos.dashboard.monitoring.status_feeds import StatusFeeds  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.dashboard.page_router import Site  # noqa: PLC0415  # start-up time
     from meshkit_chaos.dashboard.server.api import Api  # noqa: PLC0415  # start-up time
     from meshkit_chaos.dashboard.server.app import LOOPBACK_HOSTS, ServerComponents  # noqa: PLC0415  # start-up time
     from meshkit_chaos.dashboard.server.thread_safety import preload_msgspec_types  # noqa: PLC0415  # start-up time
     from meshkit_chaos.dashboard.shared.downloads import load_download  # noqa: PLC0415  # start-up time
     from meshkit_chaos.dashboard.shared.runs_in_progress import RunWatcher  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.dashboard.site import Site  # noqa: PLC0415  # start-up time
 
     preload_msgspec_types()
     data = build_sources(history, **source_options, runs=runs, served=True)

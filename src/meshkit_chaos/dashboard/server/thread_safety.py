@@ -14,7 +14,7 @@ from typing import Any, Final
 import msgspec
 
 from meshkit_chaos.campaign.invocation_log import Line
-from meshkit_chaos.campaign.results import Results
+from meshkit_chaos.campaign.result_loader import Results
 from meshkit_chaos.dashboard.data_sources import EvidenceOpener
 from meshkit_chaos.errors import HistoryProblem
 from meshkit_chaos.gate.audit_log import LogEntry

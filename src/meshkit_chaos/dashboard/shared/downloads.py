@@ -13,7 +13,7 @@ from msgspec import Struct
 
 from meshkit_chaos.errors import HistoryProblem
 from meshkit_chaos.history.database import Database
-from meshkit_chaos.history.evidence_bundles import is_ulid, unpack_bundle
+from meshkit_chaos.history.evidence_archives import is_ulid, unpack_bundle
 from meshkit_chaos.history.evidence_files import digest
 from meshkit_chaos.history.file_store import FileStore
 from meshkit_chaos.history.index_reader import IndexReader

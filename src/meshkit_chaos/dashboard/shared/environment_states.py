@@ -12,8 +12,8 @@ from msgspec import Struct
 
 from meshkit_chaos.dashboard.shared import paths
 from meshkit_chaos.dashboard.shared.display_formats import format_day
-from meshkit_chaos.history.cluster_results import group_by_cluster
 from meshkit_chaos.history.data_model import PastInvocation, PastScenario, ResultCell
+from meshkit_chaos.history.results_by_cluster import group_by_cluster
 from meshkit_chaos.judge.verdict import EnvironmentName
 from meshkit_chaos.text_formatting import format_list
 

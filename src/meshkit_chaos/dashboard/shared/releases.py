@@ -15,8 +15,8 @@ from msgspec import Struct
 
 from meshkit_chaos.gate.overrides import is_glob
 from meshkit_chaos.gate.policy import DEFAULT_PROTECTED_BRANCHES, Policy
-from meshkit_chaos.history.cluster_results import cluster_of
 from meshkit_chaos.history.data_model import PastInvocation
+from meshkit_chaos.history.results_by_cluster import cluster_of
 
 DEFAULT_RELEASE_KEYS: Final = ("version", "branch")
 """The subject keys that usually identify a release."""

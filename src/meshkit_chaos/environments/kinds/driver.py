@@ -15,7 +15,7 @@ from meshkit_chaos.clock import Clock
 from meshkit_chaos.environments.command_allowlist import Allowlist
 from meshkit_chaos.environments.protocol import Environment
 from meshkit_chaos.environments.secrets import Secrets
-from meshkit_chaos.environments.state import EnvironmentState
+from meshkit_chaos.environments.state_directory import EnvironmentState
 from meshkit_chaos.errors import CannotRun, EnvironmentProblem, PluginError, UsageError
 from meshkit_chaos.faults import MemberState
 from meshkit_chaos.journal.events import LogCollected, ProblemNoted

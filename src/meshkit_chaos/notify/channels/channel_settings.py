@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, ClassVar
 
 from msgspec import Struct
 
-from meshkit_chaos.notify.channels.reach import ServerReach
+from meshkit_chaos.notify.channels.connection_settings import ServerReach
 
 if TYPE_CHECKING:
     from meshkit_chaos.notify.channels.sender_context import SenderContext

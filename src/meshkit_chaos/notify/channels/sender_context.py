@@ -8,11 +8,11 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from meshkit_chaos.clock import Clock
-from meshkit_chaos.measure.server_access import SourceSecrets
-from meshkit_chaos.notify.channels.reach import ServerReach
+from meshkit_chaos.measure.metrics_server_auth import SourceSecrets
+from meshkit_chaos.notify.channels.connection_settings import ServerReach
+from meshkit_chaos.notify.grouping_and_reminder_rules import NotifyRules
 from meshkit_chaos.notify.http_client import ChannelHttpClient, open_http_client
 from meshkit_chaos.notify.owner import Owner
-from meshkit_chaos.notify.rules import NotifyRules
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -19,7 +19,7 @@ from meshkit_chaos.scenario.environment import (
 from meshkit_chaos.scenario.grammar.environment import EnvironmentText
 from meshkit_chaos.scenario.grammar.named_levers import NamedLeverText
 from meshkit_chaos.scenario.kinds.registry import file_format_of
-from meshkit_chaos.scenario.lint.reachable_thresholds import template_names_of
+from meshkit_chaos.scenario.lint.template_names import template_names_of
 from meshkit_chaos.scenario.templates import TemplateNames, template_references
 
 

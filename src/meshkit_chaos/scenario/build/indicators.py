@@ -16,7 +16,7 @@ from meshkit_chaos.scenario.grammar.scenarios import IndicatorText, ProbeText
 from meshkit_chaos.scenario.lint.exported_metrics import ExportedSeries, lint_query_against_exported
 from meshkit_chaos.scenario.lint.label_matchers import lint_matchers
 from meshkit_chaos.scenario.lint.probe_selectors import probe_name_matchers, probes_read_by, reads_only_probes
-from meshkit_chaos.scenario.lint.reachable_thresholds import template_names_of
+from meshkit_chaos.scenario.lint.template_names import template_names_of
 from meshkit_chaos.scenario.queries import InvalidQuery, QueryFacts, analyse_query
 from meshkit_chaos.scenario.templates import TemplateNames
 from meshkit_chaos.slo import Band, CommandCheck, Duration, HttpCheck, Indicator, Probe

@@ -16,7 +16,7 @@ from meshkit_chaos.scenario.environment import (
     MemberDescription,
 )
 from meshkit_chaos.scenario.grammar.environment import CountedMembers, EnvironmentText, MemberText
-from meshkit_chaos.scenario.lint.reachable_thresholds import template_names_of
+from meshkit_chaos.scenario.lint.template_names import template_names_of
 
 _INDEX_TEMPLATE: Final = "${index}"
 

@@ -9,7 +9,7 @@ from meshkit_chaos.config.problem_collector import Location
 from meshkit_chaos.scenario.checks import lint_template, lint_url
 from meshkit_chaos.scenario.environment import EnvironmentDescription, MembershipCall, MembershipDescription
 from meshkit_chaos.scenario.grammar.membership import MembershipText
-from meshkit_chaos.scenario.lint.reachable_thresholds import template_names_of
+from meshkit_chaos.scenario.lint.template_names import template_names_of
 from meshkit_chaos.scenario.templates import TemplateNames, template_references
 
 _MEMBER_ID_TEMPLATE = "member.id"

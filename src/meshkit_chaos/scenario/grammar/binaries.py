@@ -7,7 +7,7 @@ from typing import Annotated, Any, Final
 
 from pydantic_core import PydanticCustomError
 
-from meshkit_chaos.config.annotations import Field, JsonSchemaType, PlainValidator
+from meshkit_chaos.config.field_annotations import Field, JsonSchemaType, PlainValidator
 from meshkit_chaos.config.field_defaults import as_list_field
 from meshkit_chaos.config.field_types import Line, PositiveDuration, VariableName, describe_value, optional_key, required_key
 from meshkit_chaos.config.strict_model import StrictModel

@@ -7,7 +7,7 @@ from typing import Annotated, Any, ClassVar, Final
 
 from pydantic_core import PydanticCustomError
 
-from meshkit_chaos.config.annotations import Field, JsonSchemaType, PlainValidator, model_validator
+from meshkit_chaos.config.field_annotations import Field, JsonSchemaType, PlainValidator, model_validator
 from meshkit_chaos.config.field_defaults import as_list_field, build_value
 from meshkit_chaos.config.field_types import Line, Scalar, Text, describe_value, optional_key, required_key
 from meshkit_chaos.config.strict_model import StrictModel

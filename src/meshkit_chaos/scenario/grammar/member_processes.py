@@ -6,7 +6,7 @@ from typing import Annotated, Any
 
 from pydantic_core import PydanticCustomError
 
-from meshkit_chaos.config.annotations import Field, JsonSchemaType, PlainValidator
+from meshkit_chaos.config.field_annotations import Field, JsonSchemaType, PlainValidator
 from meshkit_chaos.config.field_defaults import build_value
 from meshkit_chaos.config.field_types import IDENTIFIER, Line, PositiveDuration, Text, describe_value, optional_key
 from meshkit_chaos.scenario.environment import ReadinessCheck

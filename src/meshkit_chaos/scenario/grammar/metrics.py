@@ -6,7 +6,7 @@ from typing import Annotated, ClassVar, Literal
 
 from pydantic_core import PydanticCustomError
 
-from meshkit_chaos.config.annotations import Field, model_validator
+from meshkit_chaos.config.field_annotations import Field, model_validator
 from meshkit_chaos.config.field_defaults import as_list_field, field_default
 from meshkit_chaos.config.field_types import DurationOrZero, Line, PositiveDuration, VariableName, optional_key, required_key
 from meshkit_chaos.config.strict_model import StrictModel

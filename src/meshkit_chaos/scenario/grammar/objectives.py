@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Annotated, Literal
 
-from meshkit_chaos.config.annotations import Tag
+from meshkit_chaos.config.field_annotations import Tag
 from meshkit_chaos.config.field_defaults import build_value
 from meshkit_chaos.config.field_types import (
     TAG_PREFIX,

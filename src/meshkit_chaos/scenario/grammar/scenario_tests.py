@@ -10,7 +10,7 @@ from typing import Annotated, Any, Literal
 
 from pydantic_core import PydanticCustomError
 
-from meshkit_chaos.config.annotations import BeforeValidator, Discriminator, Field, JsonSchemaType, PlainValidator, Tag
+from meshkit_chaos.config.field_annotations import BeforeValidator, Discriminator, Field, JsonSchemaType, PlainValidator, Tag
 from meshkit_chaos.config.field_defaults import field_default
 from meshkit_chaos.config.field_types import (
     TAG_PREFIX,
@@ -28,7 +28,7 @@ from meshkit_chaos.config.field_types import (
 from meshkit_chaos.config.strict_model import StrictModel
 from meshkit_chaos.scenario.environment import SimulatedMesh
 from meshkit_chaos.scenario.grammar.simulated_lease import LeaseText
-from meshkit_chaos.scenario.simulated_world import (
+from meshkit_chaos.scenario.scenario_test_model import (
     ExpectedEnvironmentState,
     ExpectedOutcome,
     ExpectedVerdict,

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typing import Annotated, ClassVar, Literal
 
-from meshkit_chaos.config.annotations import BeforeValidator, Field, Tag
+from meshkit_chaos.config.field_annotations import BeforeValidator, Field, Tag
 from meshkit_chaos.config.field_defaults import as_list_field, field_default
 from meshkit_chaos.config.field_types import (
     TAG_PREFIX,

@@ -6,7 +6,7 @@ from typing import Annotated, Any
 
 from pydantic_core import PydanticCustomError
 
-from meshkit_chaos.config.annotations import SiblingValidator
+from meshkit_chaos.config.field_annotations import SiblingValidator
 from meshkit_chaos.config.field_defaults import build_value
 from meshkit_chaos.config.field_types import Line, PositiveDuration, optional_key, required_key
 from meshkit_chaos.config.problem_collector import Location

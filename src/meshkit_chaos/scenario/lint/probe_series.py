@@ -11,10 +11,10 @@ from collections.abc import Mapping, Sequence
 from meshkit_chaos import promql
 from meshkit_chaos.config.problem_collector import Location
 from meshkit_chaos.promql import label
-from meshkit_chaos.scenario.build.simulated_world import parse_series_labels
+from meshkit_chaos.scenario.build.scenario_tests import parse_series_labels
 from meshkit_chaos.scenario.grammar.scenario_tests import FollowsText, LeadsText, RisesText, SeriesText, StepsText
 from meshkit_chaos.scenario.model import Scenario
-from meshkit_chaos.scenario.simulated_world import World
+from meshkit_chaos.scenario.scenario_test_model import World
 from meshkit_chaos.slo.probe import PROBE_SERIES, PROBE_VALUE
 
 

@@ -15,9 +15,9 @@ from meshkit_chaos.scenario.build.indicators import AnalysedIndicator, LintConte
 from meshkit_chaos.scenario.build.scenarios import ScenarioDraft, with_probe_dependencies
 from meshkit_chaos.scenario.checks import lint_check
 from meshkit_chaos.scenario.environment import EnvironmentDescription
-from meshkit_chaos.scenario.lint.label_names import lint_name_spellings
 from meshkit_chaos.scenario.lint.objectives import lint_multiple_series, lint_objectives
 from meshkit_chaos.scenario.lint.probe_selectors import connect_only_probes
+from meshkit_chaos.scenario.lint.similar_names import lint_name_spellings
 from meshkit_chaos.scenario.lint.steps import lint_role, lint_steps
 from meshkit_chaos.scenario.model import (
     CheckPrerequisite,

@@ -6,7 +6,7 @@ from meshkit_chaos.config.problem_collector import Location
 from meshkit_chaos.faults import Fault
 from meshkit_chaos.scenario.build.fault_parameters import value_hint
 from meshkit_chaos.scenario.model import FaultStep, Ramp, RepeatStep, Step
-from meshkit_chaos.scenario.step_numbers import MAX_STEPS, count_expanded_steps
+from meshkit_chaos.scenario.step_count import MAX_STEPS, count_expanded_steps
 from meshkit_chaos.slo import Duration
 
 

@@ -10,7 +10,7 @@ from typing import Final
 from meshkit_chaos.environments.kinds.attached.environment import AttachedEnvironment, missing_programs, register
 from meshkit_chaos.environments.kinds.attached.member_specs import resolve_attached
 from meshkit_chaos.environments.kinds.driver import Driver, EnvironmentRequest, StandingEnvironment
-from meshkit_chaos.environments.state import EnvironmentState
+from meshkit_chaos.environments.state_directory import EnvironmentState
 from meshkit_chaos.scenario.environment import EnvironmentDescription
 
 

@@ -18,17 +18,17 @@ from msgspec import structs
 
 from meshkit_chaos.clock import SystemClock, boot_id
 from meshkit_chaos.environments import command_allowlist
-from meshkit_chaos.environments.acts.member_actions import MemberActions
-from meshkit_chaos.environments.checks import command_result, run_redacted_check
+from meshkit_chaos.environments.actions.member_actions import MemberActions
 from meshkit_chaos.environments.command_allowlist import NO_COMMANDS, Allowlist
+from meshkit_chaos.environments.command_execution import CommandResult, Ledger, find_program, kill_orphaned_commands
 from meshkit_chaos.environments.command_runner import CommandRunner
-from meshkit_chaos.environments.commands import CommandResult, Ledger, find_program, kill_orphaned_commands
 from meshkit_chaos.environments.kinds.attached.member_specs import resolve_attached
+from meshkit_chaos.environments.member_checks import command_result, run_redacted_check
 from meshkit_chaos.environments.role_holders import role_holders
 from meshkit_chaos.environments.secrets import Secrets, with_absolute_paths
-from meshkit_chaos.environments.state import EnvironmentState, MemberSpec, save_state
+from meshkit_chaos.environments.state_directory import EnvironmentState, MemberSpec, save_state
+from meshkit_chaos.environments.template_substitution import render
 from meshkit_chaos.environments.template_values import with_variables
-from meshkit_chaos.environments.templates import render
 from meshkit_chaos.errors import CannotRun, EnvironmentProblem
 from meshkit_chaos.faults import (
     Impose,

@@ -7,9 +7,9 @@ import sys
 from collections.abc import Mapping
 from typing import Final
 
-from meshkit_chaos.environments.state import MemberSpec
+from meshkit_chaos.environments.state_directory import MemberSpec
+from meshkit_chaos.environments.template_substitution import render
 from meshkit_chaos.environments.template_values import INHERITED_VARIABLES, environment_values, joined_values
-from meshkit_chaos.environments.templates import render
 from meshkit_chaos.scenario.environment import (
     EnvironmentDescription,
     MemberDescription,

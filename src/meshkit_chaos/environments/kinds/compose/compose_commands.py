@@ -10,6 +10,7 @@ from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Final
 
+from meshkit_chaos.environments.external_tools import capture_output
 from meshkit_chaos.environments.kinds.compose.docker_cli import build_docker_env, find_compose
 from meshkit_chaos.environments.kinds.compose.engine_client import DockerEngine
 from meshkit_chaos.environments.kinds.compose.environment_state import project_name_for_marker, saved_engine_variables
@@ -21,11 +22,10 @@ from meshkit_chaos.environments.kinds.compose.project_isolation import (
     run_service_name,
     with_named_images,
 )
-from meshkit_chaos.environments.processes import MARKER_VARIABLE
+from meshkit_chaos.environments.marked_processes import MARKER_VARIABLE
 from meshkit_chaos.environments.secrets import Secrets
-from meshkit_chaos.environments.state import EnvironmentState
-from meshkit_chaos.environments.templates import render
-from meshkit_chaos.environments.tool_output import capture_output
+from meshkit_chaos.environments.state_directory import EnvironmentState
+from meshkit_chaos.environments.template_substitution import render
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.scenario.kinds.compose.kind import compose_settings_of
 

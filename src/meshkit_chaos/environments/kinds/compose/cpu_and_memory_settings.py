@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from typing import Any, Final, Protocol
 
 from meshkit_chaos.faults import ConditionName, MemoryLimit
-from meshkit_chaos.faults.figures import Figure
+from meshkit_chaos.faults.measurement_names import Figure
 
 HostConfig = Mapping[str, Any]
 _DEFAULT_PERIOD_US: Final = 100_000

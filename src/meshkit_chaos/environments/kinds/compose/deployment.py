@@ -16,9 +16,9 @@ from meshkit_chaos.environments.kinds.compose.project_isolation import ServiceOv
 from meshkit_chaos.environments.kinds.compose.teardown import remove_project
 from meshkit_chaos.environments.kinds.compose.undo_records import UndoRecords
 from meshkit_chaos.environments.secrets import Secrets
-from meshkit_chaos.environments.state import EnvironmentState, MemberSpec, ports_of
-from meshkit_chaos.environments.templates import render
-from meshkit_chaos.journal.binary_facts import BinaryFacts
+from meshkit_chaos.environments.state_directory import EnvironmentState, MemberSpec, ports_of
+from meshkit_chaos.environments.template_substitution import render
+from meshkit_chaos.journal.executable_info import BinaryFacts
 from meshkit_chaos.native.verified_copy import copy_and_verify, open_verified_copy
 from meshkit_chaos.native.verify import host_platform
 

@@ -9,7 +9,7 @@ import shutil
 from collections.abc import Mapping
 from typing import Final
 
-from meshkit_chaos.environments.tool_output import capture_output
+from meshkit_chaos.environments.external_tools import capture_output
 from meshkit_chaos.errors import EnvironmentProblem
 
 _ENGINE_VARIABLES: Final = ("DOCKER_HOST", "DOCKER_CONTEXT", "DOCKER_TLS", "DOCKER_TLS_VERIFY", "DOCKER_CERT_PATH")

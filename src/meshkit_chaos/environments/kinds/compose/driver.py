@@ -39,9 +39,9 @@ from meshkit_chaos.environments.kinds.compose.project_isolation import (
 )
 from meshkit_chaos.environments.kinds.compose.teardown import remove_project
 from meshkit_chaos.environments.kinds.driver import Driver, EnvironmentRequest, StandingEnvironment
-from meshkit_chaos.environments.processes import kill_all
+from meshkit_chaos.environments.marked_processes import kill_all
 from meshkit_chaos.environments.secrets import Secrets
-from meshkit_chaos.environments.state import EnvironmentState, save_state
+from meshkit_chaos.environments.state_directory import EnvironmentState, save_state
 from meshkit_chaos.errors import CannotRun, EnvironmentProblem
 from meshkit_chaos.journal.events import LogCollected, ProblemNoted
 from meshkit_chaos.plan import Plan

@@ -15,11 +15,10 @@ from msgspec import structs
 
 from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.environments import command_allowlist
-from meshkit_chaos.environments.acts.member_actions import MemberActions
-from meshkit_chaos.environments.checks import run_redacted_check
+from meshkit_chaos.environments.actions.member_actions import MemberActions
 from meshkit_chaos.environments.command_allowlist import Allowlist
+from meshkit_chaos.environments.command_execution import CommandResult, Ledger, kill_orphaned_commands
 from meshkit_chaos.environments.command_runner import CommandRunner
-from meshkit_chaos.environments.commands import CommandResult, Ledger, kill_orphaned_commands
 from meshkit_chaos.environments.drain_request import drain
 from meshkit_chaos.environments.kinds.compose.compose_commands import ComposeProject
 from meshkit_chaos.environments.kinds.compose.container_addresses import ContainerRoutes
@@ -32,12 +31,13 @@ from meshkit_chaos.environments.kinds.compose.environment_state import project_n
 from meshkit_chaos.environments.kinds.compose.network_faults import ContainerLinks
 from meshkit_chaos.environments.kinds.compose.project_isolation import BINARY_MOUNT_DIR
 from meshkit_chaos.environments.kinds.compose.resource_limits import ContainerLimits
+from meshkit_chaos.environments.marked_processes import MARKER_VARIABLE
+from meshkit_chaos.environments.member_checks import run_redacted_check
 from meshkit_chaos.environments.membership import MembershipClient
-from meshkit_chaos.environments.processes import MARKER_VARIABLE
 from meshkit_chaos.environments.role_holders import role_holders
 from meshkit_chaos.environments.secrets import Secrets
-from meshkit_chaos.environments.state import EnvironmentState, MemberSpec, ports_of, save_state
-from meshkit_chaos.environments.templates import render
+from meshkit_chaos.environments.state_directory import EnvironmentState, MemberSpec, ports_of, save_state
+from meshkit_chaos.environments.template_substitution import render
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.faults import (
     CpuLimit,

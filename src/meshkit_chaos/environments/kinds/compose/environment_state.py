@@ -15,9 +15,9 @@ from msgspec import structs
 from meshkit_chaos.clock import boot_id
 from meshkit_chaos.environments.kinds.driver import EnvironmentRequest
 from meshkit_chaos.environments.secrets import with_absolute_paths
-from meshkit_chaos.environments.state import EnvironmentState, MemberSpec
+from meshkit_chaos.environments.state_directory import EnvironmentState, MemberSpec
+from meshkit_chaos.environments.template_substitution import render
 from meshkit_chaos.environments.template_values import environment_values, joined_values, with_variables
-from meshkit_chaos.environments.templates import render
 from meshkit_chaos.scenario.environment import (
     ClientDescription,
     EnvironmentDescription,
@@ -26,7 +26,7 @@ from meshkit_chaos.scenario.environment import (
     binary_name_of,
 )
 from meshkit_chaos.scenario.kinds.compose.kind import compose_settings_of
-from meshkit_chaos.scenario.lint.reachable_thresholds import address_templates
+from meshkit_chaos.scenario.lint.template_names import address_templates
 
 _ENGINE_PREFIX: Final = "engine."
 """The prefix, in every member's template values, of the variables that selected the Engine."""

@@ -10,9 +10,9 @@ from typing import Final
 
 from meshkit_chaos.environments.kinds.compose.containers import Container, ProjectContainers
 from meshkit_chaos.environments.kinds.compose.engine_client import DockerEngine, strip_frame_headers
+from meshkit_chaos.environments.marked_processes import log_name
 from meshkit_chaos.environments.member_logs import LOGS
 from meshkit_chaos.environments.output_tail import output_tail
-from meshkit_chaos.environments.processes import log_name
 from meshkit_chaos.environments.secrets import Redactor
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.journal.events import LogCollected, ProblemNoted

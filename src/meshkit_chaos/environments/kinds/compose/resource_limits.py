@@ -21,7 +21,7 @@ from meshkit_chaos.environments.kinds.compose.network_rules import layer_key
 from meshkit_chaos.environments.kinds.compose.undo_records import UndoRecords
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.faults import ConditionName, CpuLimit, MemoryLimit, Reading, condition_name
-from meshkit_chaos.faults.figures import Figure
+from meshkit_chaos.faults.measurement_names import Figure
 
 _MEASURE_INTERVAL_S: Final = 0.25
 

@@ -29,7 +29,7 @@ from meshkit_chaos.environments.kinds.kubernetes.preflight import (
 from meshkit_chaos.environments.kinds.kubernetes.rbac import build_rbac_manifests, right_to_create
 from meshkit_chaos.environments.kinds.kubernetes.run_namespace import delete_namespace
 from meshkit_chaos.environments.secrets import Secrets
-from meshkit_chaos.environments.state import EnvironmentState, save_state
+from meshkit_chaos.environments.state_directory import EnvironmentState, save_state
 from meshkit_chaos.errors import CannotRun, EnvironmentProblem, UsageError
 from meshkit_chaos.journal.events import LogCollected, ProblemNoted
 from meshkit_chaos.plan import Plan

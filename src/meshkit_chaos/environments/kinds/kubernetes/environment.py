@@ -14,15 +14,15 @@ from msgspec import structs
 
 from meshkit_chaos.clock import SystemClock, boot_id
 from meshkit_chaos.environments import command_allowlist
-from meshkit_chaos.environments.acts.member_actions import MemberActions
-from meshkit_chaos.environments.commands import kill_orphaned_commands
+from meshkit_chaos.environments.actions.member_actions import MemberActions
+from meshkit_chaos.environments.command_execution import kill_orphaned_commands
 from meshkit_chaos.environments.drain_request import drain
+from meshkit_chaos.environments.kinds.kubernetes.actions.action_context import ActionContext, fail_after, gather_all
+from meshkit_chaos.environments.kinds.kubernetes.actions.action_dispatch import PodLevers
 from meshkit_chaos.environments.kinds.kubernetes.client.api import KubeApi
 from meshkit_chaos.environments.kinds.kubernetes.cluster_requirements import find_cluster_needs
 from meshkit_chaos.environments.kinds.kubernetes.environment_state import load_pinned_context, resolve_settings
 from meshkit_chaos.environments.kinds.kubernetes.lease import NamespaceLease
-from meshkit_chaos.environments.kinds.kubernetes.levers.action_context import ActionContext, fail_after, gather_all
-from meshkit_chaos.environments.kinds.kubernetes.levers.action_dispatch import PodLevers
 from meshkit_chaos.environments.kinds.kubernetes.manifests import load_validated_manifests
 from meshkit_chaos.environments.kinds.kubernetes.member_pods import WorkloadPods
 from meshkit_chaos.environments.kinds.kubernetes.pod_checks import PodChecker
@@ -36,7 +36,7 @@ from meshkit_chaos.environments.kinds.kubernetes.run_namespace import (
 )
 from meshkit_chaos.environments.role_holders import role_holders
 from meshkit_chaos.environments.secrets import Secrets
-from meshkit_chaos.environments.state import EnvironmentState, save_state
+from meshkit_chaos.environments.state_directory import EnvironmentState, save_state
 from meshkit_chaos.errors import CannotRun, EnvironmentProblem
 from meshkit_chaos.faults import (
     Impose,

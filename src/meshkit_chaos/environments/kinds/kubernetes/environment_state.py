@@ -17,9 +17,9 @@ from meshkit_chaos.environments.kinds.driver import EnvironmentRequest
 from meshkit_chaos.environments.kinds.kubernetes.client.kubeconfig import KubeContext, kubeconfig_paths, load_context
 from meshkit_chaos.environments.kinds.kubernetes.run_namespace import namespace_for_marker
 from meshkit_chaos.environments.secrets import with_absolute_paths
-from meshkit_chaos.environments.state import EnvironmentState
+from meshkit_chaos.environments.state_directory import EnvironmentState
+from meshkit_chaos.environments.template_substitution import render
 from meshkit_chaos.environments.template_values import environment_values, with_variables
-from meshkit_chaos.environments.templates import render
 from meshkit_chaos.errors import CannotRun, EnvironmentProblem
 from meshkit_chaos.scenario.environment import EnvironmentDescription
 from meshkit_chaos.scenario.kinds.kubernetes.settings import KubernetesSettings, PauseHelper, invalid_namespace_reason

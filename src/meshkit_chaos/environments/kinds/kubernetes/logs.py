@@ -5,8 +5,8 @@ from __future__ import annotations
 from pathlib import Path
 from typing import Final
 
+from meshkit_chaos.environments.kinds.kubernetes.actions.action_context import ActionContext, fail_after
 from meshkit_chaos.environments.kinds.kubernetes.client.resources import EVENTS, PODS, KubeObject, dig
-from meshkit_chaos.environments.kinds.kubernetes.levers.action_context import ActionContext, fail_after
 from meshkit_chaos.environments.member_logs import LOGS
 from meshkit_chaos.environments.secrets import Redactor
 from meshkit_chaos.errors import EnvironmentProblem

@@ -18,11 +18,11 @@ from typing import Any, Final
 
 import yaml
 
+from meshkit_chaos.environments.external_tools import capture_output
 from meshkit_chaos.environments.kinds.kubernetes.client.api import KubeApi
 from meshkit_chaos.environments.kinds.kubernetes.client.resources import WORKLOADS, ApiResource, KubeObject, dig, name_of
 from meshkit_chaos.environments.kinds.kubernetes.cluster_requirements import ClusterNeed
 from meshkit_chaos.environments.kinds.kubernetes.preflight import find_workload_spec_problems
-from meshkit_chaos.environments.tool_output import capture_output
 from meshkit_chaos.errors import CannotRun
 from meshkit_chaos.scenario.kinds.kubernetes.settings import KubernetesSettings
 from meshkit_chaos.text_files import plain_utf8

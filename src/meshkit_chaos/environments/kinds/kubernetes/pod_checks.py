@@ -5,20 +5,20 @@ from __future__ import annotations
 from pathlib import Path
 
 from meshkit_chaos.environments import command_allowlist
-from meshkit_chaos.environments.checks import command_result, run_redacted_check
+from meshkit_chaos.environments.command_execution import CommandResult, Ledger
 from meshkit_chaos.environments.command_runner import CommandRunner
-from meshkit_chaos.environments.commands import CommandResult, Ledger
-from meshkit_chaos.environments.kinds.kubernetes.levers.action_context import ActionContext
+from meshkit_chaos.environments.kinds.kubernetes.actions.action_context import ActionContext
 from meshkit_chaos.environments.kinds.kubernetes.pod_connections import (
     API_SERVER,
     ConnectOnlyConnector,
     PodConnector,
     build_pod_client,
 )
+from meshkit_chaos.environments.member_checks import command_result, run_redacted_check
 from meshkit_chaos.environments.secrets import Secrets
-from meshkit_chaos.environments.state import EnvironmentState
+from meshkit_chaos.environments.state_directory import EnvironmentState
 from meshkit_chaos.errors import CannotRun, EnvironmentProblem
-from meshkit_chaos.network.request_stopwatch import register_relay
+from meshkit_chaos.network.request_timeout import register_relay
 from meshkit_chaos.slo import Check, CheckResult, CommandCheck, Duration, TcpCheck
 
 

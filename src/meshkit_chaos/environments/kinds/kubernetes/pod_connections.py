@@ -19,11 +19,11 @@ from meshkit_chaos.environments.kinds.kubernetes.client.connection import ApiCon
 from meshkit_chaos.environments.kinds.kubernetes.client.pod_proxy import PodProxy
 from meshkit_chaos.environments.kinds.kubernetes.client.port_forward import PortForwarder
 from meshkit_chaos.environments.kinds.kubernetes.member_pods import MemberPod, WorkloadPods
-from meshkit_chaos.environments.network_location import HostLocation
+from meshkit_chaos.environments.network_vantage_point import HostLocation
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.network.http_clients import member_client
 from meshkit_chaos.network.isolated_network import Streams
-from meshkit_chaos.network.request_stopwatch import pause_stopwatch, register_relay, report_tool_failure
+from meshkit_chaos.network.request_timeout import pause_stopwatch, register_relay, report_tool_failure
 from meshkit_chaos.scenario.kinds.kubernetes.settings import ConnectionMethod, KubernetesSettings
 from meshkit_chaos.scenario.metric_sources import TlsFiles
 from meshkit_chaos.slo import Duration

@@ -4,6 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator
 
+from meshkit_chaos.environments.kinds.kubernetes.actions.action_context import gather_all
+from meshkit_chaos.environments.kinds.kubernetes.actions.chaos_mesh_objects import build_pod_selector
+from meshkit_chaos.environments.kinds.kubernetes.actions.pause import build_pause_pod
+from meshkit_chaos.environments.kinds.kubernetes.actions.resource_limits import explain_cannot_limit
+from meshkit_chaos.environments.kinds.kubernetes.actions.resource_usage_monitor import NO_IMAGE_MESSAGE, build_meter_pod
 from meshkit_chaos.environments.kinds.kubernetes.client.api import DRY_RUN, ApiRefusal, KubeApi
 from meshkit_chaos.environments.kinds.kubernetes.client.resources import (
     ACCESS_REVIEWS,
@@ -20,11 +25,6 @@ from meshkit_chaos.environments.kinds.kubernetes.cluster_requirements import (
     ClusterNeed,
     rights_for,
 )
-from meshkit_chaos.environments.kinds.kubernetes.levers.action_context import gather_all
-from meshkit_chaos.environments.kinds.kubernetes.levers.chaos_mesh_objects import build_pod_selector
-from meshkit_chaos.environments.kinds.kubernetes.levers.limit_meters import NO_IMAGE_MESSAGE, build_meter_pod
-from meshkit_chaos.environments.kinds.kubernetes.levers.pause import build_pause_pod
-from meshkit_chaos.environments.kinds.kubernetes.levers.resource_limits import explain_cannot_limit
 from meshkit_chaos.environments.kinds.kubernetes.member_pods import WorkloadPods
 from meshkit_chaos.scenario.kinds.kubernetes.settings import KubernetesSettings
 

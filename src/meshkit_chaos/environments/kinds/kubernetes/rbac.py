@@ -11,6 +11,13 @@ import json
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from typing import Final
 
+from meshkit_chaos.environments.kinds.kubernetes.actions.pause import PAUSE_SCRIPT
+from meshkit_chaos.environments.kinds.kubernetes.actions.resource_usage_monitor import (
+    CGROUP_MOUNT_PATH,
+    HOST_CGROUP_DIR,
+    METER_SCRIPT,
+    NOBODY_UID,
+)
 from meshkit_chaos.environments.kinds.kubernetes.client.resources import POD_CHAOS, KubeObject
 from meshkit_chaos.environments.kinds.kubernetes.cluster_requirements import (
     CHAOS_MESH_NEEDS,
@@ -18,13 +25,6 @@ from meshkit_chaos.environments.kinds.kubernetes.cluster_requirements import (
     ClusterNeed,
     rights_for,
 )
-from meshkit_chaos.environments.kinds.kubernetes.levers.limit_meters import (
-    CGROUP_MOUNT_PATH,
-    HOST_CGROUP_DIR,
-    METER_SCRIPT,
-    NOBODY_UID,
-)
-from meshkit_chaos.environments.kinds.kubernetes.levers.pause import PAUSE_SCRIPT
 from meshkit_chaos.environments.kinds.kubernetes.run_namespace import NAMESPACE_PREFIX
 from meshkit_chaos.scenario.kinds.kubernetes.settings import KubernetesSettings
 

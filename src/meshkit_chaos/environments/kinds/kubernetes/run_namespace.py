@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from typing import Final
 
+from meshkit_chaos.environments.kinds.kubernetes.actions.action_context import LABEL_PREFIX, fail_after, read_metadata
 from meshkit_chaos.environments.kinds.kubernetes.client.api import KubeApi
 from meshkit_chaos.environments.kinds.kubernetes.client.resources import (
     EVENTS,
@@ -18,7 +19,6 @@ from meshkit_chaos.environments.kinds.kubernetes.client.resources import (
     parse_timestamp,
 )
 from meshkit_chaos.environments.kinds.kubernetes.lease import LEASE_DURATION_S, LEASE_NAME, seconds_until_expiry
-from meshkit_chaos.environments.kinds.kubernetes.levers.action_context import LABEL_PREFIX, fail_after, read_metadata
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.slo import Duration
 

@@ -10,10 +10,10 @@ from meshkit_chaos.environments.kinds.driver import Driver, EnvironmentRequest, 
 from meshkit_chaos.environments.kinds.process.conditions import describe_unsupported_faults
 from meshkit_chaos.environments.kinds.process.environment import ProcessEnvironment
 from meshkit_chaos.environments.kinds.process.shared_memory import SharedMemoryTracker
+from meshkit_chaos.environments.marked_processes import DATA_PREFIX, find_marked, kill_all
 from meshkit_chaos.environments.member_logs import collect_logs
-from meshkit_chaos.environments.processes import DATA_PREFIX, find_marked, kill_all
 from meshkit_chaos.environments.protocol import Environment
-from meshkit_chaos.environments.state import EnvironmentState
+from meshkit_chaos.environments.state_directory import EnvironmentState
 from meshkit_chaos.errors import CannotRun
 from meshkit_chaos.journal.events import LogCollected, ProblemNoted
 from meshkit_chaos.network.host_support import require_network_support

@@ -23,12 +23,12 @@ from meshkit_chaos.clock import boot_id
 from meshkit_chaos.config.field_defaults import field_default
 from meshkit_chaos.environments import command_allowlist
 from meshkit_chaos.environments.command_allowlist import NO_COMMANDS, Allowlist
-from meshkit_chaos.environments.commands import CommandResult, Ledger, kill_orphaned_commands
+from meshkit_chaos.environments.command_execution import CommandResult, Ledger, kill_orphaned_commands
 from meshkit_chaos.environments.drain_request import drain
 from meshkit_chaos.environments.kinds.process.certificates import issue_certificates, with_certificates
 from meshkit_chaos.environments.kinds.process.conditions import MemberConditions
 from meshkit_chaos.environments.kinds.process.conditions.member_conditions import SIGNAL_GRACE_S
-from meshkit_chaos.environments.kinds.process.data_folder import create_data_folder, remove_data_folder, reset_member_folder
+from meshkit_chaos.environments.kinds.process.data_directory import create_data_folder, remove_data_folder, reset_member_folder
 from meshkit_chaos.environments.kinds.process.member_checker import MemberChecker
 from meshkit_chaos.environments.kinds.process.member_launcher import (
     build_member_state,
@@ -47,11 +47,11 @@ from meshkit_chaos.environments.kinds.process.readiness import (
 from meshkit_chaos.environments.kinds.process.startup_order import StartSteps, start_in_order
 from meshkit_chaos.environments.kinds.process.users import account_to_switch_to
 from meshkit_chaos.environments.kinds.process.verified_binaries import install_binary, verify_running_binaries
+from meshkit_chaos.environments.marked_processes import DATA_PREFIX, log_name
 from meshkit_chaos.environments.membership import MembershipClient
-from meshkit_chaos.environments.processes import DATA_PREFIX, log_name
 from meshkit_chaos.environments.role_holders import role_holders
 from meshkit_chaos.environments.secrets import Secrets
-from meshkit_chaos.environments.state import EnvironmentState, MemberSpec, load_owned_state, ports_of, save_state
+from meshkit_chaos.environments.state_directory import EnvironmentState, MemberSpec, load_owned_state, ports_of, save_state
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.faults import (
     SWITCH,

@@ -13,9 +13,9 @@ from collections.abc import Iterable, Sequence
 from pathlib import Path
 from typing import Final
 
-from meshkit_chaos.environments import processes
+from meshkit_chaos.environments import marked_processes
 from meshkit_chaos.environments.kinds.process.procfs import stat_field
-from meshkit_chaos.environments.processes import MarkedProcess
+from meshkit_chaos.environments.marked_processes import MarkedProcess
 
 _FOLDER: Final = ".launches"
 _SESSION_FIELD: Final = 6
@@ -42,7 +42,11 @@ class LaunchRecords:
     def configuration_digest(self, main: MarkedProcess) -> str:
         """Return the digest of a member's launch arguments, or of the process's own if it is not from that launch."""
         known = self._read_record(main.member)
-        return known[0] if str(stat_field(main.pid, _SESSION_FIELD)) in known[1:] else processes.configuration_digest(main.pid)
+        return (
+            known[0]
+            if str(stat_field(main.pid, _SESSION_FIELD)) in known[1:]
+            else marked_processes.configuration_digest(main.pid)
+        )
 
     def _read_record(self, member: str) -> list[str]:
         """Return a member's launch digest followed by its session ids, or an empty list if there is no record."""

@@ -10,14 +10,14 @@ from pathlib import Path
 
 import httpx2
 
-from meshkit_chaos.environments.checks import run_redacted_check
 from meshkit_chaos.environments.command_allowlist import Allowlist
+from meshkit_chaos.environments.command_execution import CommandResult, Ledger
 from meshkit_chaos.environments.command_runner import CommandRunner
-from meshkit_chaos.environments.commands import CommandResult, Ledger
 from meshkit_chaos.environments.kinds.process.certificates import MemberClients
-from meshkit_chaos.environments.network_location import HOST_LOCATION, ClientLocation, MemberLocation, NetworkLocation
+from meshkit_chaos.environments.member_checks import run_redacted_check
+from meshkit_chaos.environments.network_vantage_point import HOST_LOCATION, ClientLocation, MemberLocation, NetworkLocation
 from meshkit_chaos.environments.secrets import Secrets
-from meshkit_chaos.environments.state import MemberSpec
+from meshkit_chaos.environments.state_directory import MemberSpec
 from meshkit_chaos.network.isolated_network import IsolatedNetwork, Streams
 from meshkit_chaos.scenario.environment import EnvironmentDescription
 from meshkit_chaos.slo import Check, CheckResult, Duration, HttpCheck

@@ -14,13 +14,13 @@ from collections.abc import Iterable, Mapping
 from pathlib import Path
 from typing import Final
 
-from meshkit_chaos.environments import processes
+from meshkit_chaos.environments import marked_processes
 from meshkit_chaos.environments.kinds.process.graceful_stop import stop_gracefully, terminate_top_down
 from meshkit_chaos.environments.kinds.process.launch_records import LaunchRecords
 from meshkit_chaos.environments.kinds.process.shared_memory import SharedMemoryTracker
-from meshkit_chaos.environments.processes import MarkedProcess, signal_took_effect
+from meshkit_chaos.environments.marked_processes import MarkedProcess, signal_took_effect
 from meshkit_chaos.environments.secrets import Secrets
-from meshkit_chaos.environments.state import MemberSpec
+from meshkit_chaos.environments.state_directory import MemberSpec
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.slo import Duration
 
@@ -60,7 +60,7 @@ class MemberProcesses:
         for child in self._children.values():
             child.poll()
         found: dict[str, tuple[MarkedProcess, ...]] = {}
-        for process in processes.find_marked(self._marker):
+        for process in marked_processes.find_marked(self._marker):
             found[process.member] = (*found.get(process.member, ()), process)
         return found
 
@@ -85,7 +85,7 @@ class MemberProcesses:
             if signum == signal.SIGKILL and not waited:
                 self.shared_memory.record_mapped(process.pid for process in pending)
             for process in pending:
-                processes.signal_process(process, signum)
+                marked_processes.signal_process(process, signum)
             if waited > _SIGNAL_TIMEOUT_S:
                 raise EnvironmentProblem(f"member {member} did not react to {signum.name} within {_SIGNAL_TIMEOUT_S} s")
             await asyncio.sleep(0.002)
@@ -119,11 +119,11 @@ class MemberProcesses:
         """Stop the members gracefully, kill everything else with the marker, and return a description of each leftover."""
         self.shared_memory.record_mapped(process.pid for process in self._list_member_processes())
         terminate_top_down(self._list_member_processes, within_s=_TEARDOWN_GRACE_S)
-        left = processes.kill_all(self._marker, within_s=_SIGNAL_TIMEOUT_S)
+        left = marked_processes.kill_all(self._marker, within_s=_SIGNAL_TIMEOUT_S)
         for child in self._children.values():
             with contextlib.suppress(subprocess.TimeoutExpired):
                 child.wait(timeout=0.2)
-        hidden = processes.kill_processes(self._find_hidden(self.specs), within_s=_SIGNAL_TIMEOUT_S)
+        hidden = marked_processes.kill_processes(self._find_hidden(self.specs), within_s=_SIGNAL_TIMEOUT_S)
         running = (f"process {process.pid} ({process.member}) is still running" for process in (*left, *hidden))
         return (*running, *self.shared_memory.remove_orphans())
 
@@ -144,7 +144,7 @@ class MemberProcesses:
             return ()
         children = {child.pid: name for name, child in self.spawned.items() if name in specs and child.poll() is None}
         argvs = {name: self._launch_argv(spec) for name, spec in specs.items()}
-        return processes.find_hidden(argvs, data=self._data, children=children)
+        return marked_processes.find_hidden(argvs, data=self._data, children=children)
 
     def _launch_argv(self, spec: MemberSpec) -> tuple[str, ...]:
         """Return the arguments that a member was started with, with secrets filled in if they are still available."""

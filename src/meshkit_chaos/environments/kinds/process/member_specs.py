@@ -24,11 +24,11 @@ from meshkit_chaos.environments.kinds.process.users import (
     can_reach_path,
     require_usable_accounts,
 )
-from meshkit_chaos.environments.processes import log_name
+from meshkit_chaos.environments.marked_processes import log_name
 from meshkit_chaos.environments.secrets import with_absolute_paths
-from meshkit_chaos.environments.state import EnvironmentState, MemberSpec
+from meshkit_chaos.environments.state_directory import EnvironmentState, MemberSpec
+from meshkit_chaos.environments.template_substitution import render
 from meshkit_chaos.environments.template_values import INHERITED_VARIABLES, environment_values, joined_values, with_variables
-from meshkit_chaos.environments.templates import render
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.native.verified_copy import binary_copy_path
 from meshkit_chaos.network.addresses import assign_addresses
@@ -41,7 +41,7 @@ from meshkit_chaos.scenario.environment import (
     ProgramDescription,
     binary_name_of,
 )
-from meshkit_chaos.scenario.lint.reachable_thresholds import address_templates
+from meshkit_chaos.scenario.lint.template_names import address_templates
 
 HOST: Final = "127.0.0.1"
 _PORTS: Final = range(20_000, 32_000)  # below the kernel's ephemeral port range

@@ -12,7 +12,7 @@ from typing import Final
 
 from meshkit_chaos.environments.kinds.process.member_launcher import log_tail
 from meshkit_chaos.environments.secrets import Redactor
-from meshkit_chaos.environments.state import MemberSpec
+from meshkit_chaos.environments.state_directory import MemberSpec
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.scenario.environment import ReadinessCheck
 from meshkit_chaos.slo import Check, CheckResult, Duration

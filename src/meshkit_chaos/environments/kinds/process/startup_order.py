@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from meshkit_chaos.environments.kinds.process.readiness import NO_TIME
-from meshkit_chaos.environments.state import MemberSpec
+from meshkit_chaos.environments.state_directory import MemberSpec
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.slo import Duration
 

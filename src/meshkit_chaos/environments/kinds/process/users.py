@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import Final
 
 from meshkit_chaos.environments.install_hints import user_install_hint
-from meshkit_chaos.environments.kinds.process.data_folder import Owner
+from meshkit_chaos.environments.kinds.process.data_directory import Owner
 from meshkit_chaos.errors import CannotRun
 from meshkit_chaos.scenario.environment import EnvironmentDescription
 

@@ -9,7 +9,7 @@ from collections.abc import Mapping
 from typing import Final
 
 from meshkit_chaos.faults import Condition, OtherCertificate
-from meshkit_chaos.faults.figures import Figure
+from meshkit_chaos.faults.measurement_names import Figure
 from meshkit_chaos.faults.member_conditions import CertificateVariant
 from meshkit_chaos.slo import Check, CheckResult, HttpCheck
 

@@ -24,7 +24,7 @@ from meshkit_chaos.faults import (
     Reading,
     condition_name,
 )
-from meshkit_chaos.faults.figures import Figure
+from meshkit_chaos.faults.measurement_names import Figure
 from meshkit_chaos.scenario.environment import NamedLeverDescription
 
 _CPU_PER_REQUEST_S: Final = 0.005

@@ -15,7 +15,6 @@ from typing import Final, Literal
 import httpx2
 
 from meshkit_chaos.clock import Clock
-from meshkit_chaos.environments.checks import run_check
 from meshkit_chaos.environments.kinds.simulated.certificates import certificate_failure
 from meshkit_chaos.environments.kinds.simulated.cluster_model import Mesh, SimulatedMember
 from meshkit_chaos.environments.kinds.simulated.conditions import request_delay_s, simulated_readings, write_delay_s
@@ -23,8 +22,9 @@ from meshkit_chaos.environments.kinds.simulated.http_client import SimulatedHttp
 from meshkit_chaos.environments.kinds.simulated.http_responses import PUT_PATH, build_response
 from meshkit_chaos.environments.kinds.simulated.lease import SimulatedLease
 from meshkit_chaos.environments.kinds.simulated.links import check_port_name
+from meshkit_chaos.environments.member_checks import run_check
 from meshkit_chaos.environments.secrets import secret_reference
-from meshkit_chaos.environments.templates import render, render_check
+from meshkit_chaos.environments.template_substitution import render, render_check
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.faults import (
     CONDITION_NAMES,
@@ -41,12 +41,12 @@ from meshkit_chaos.faults import (
     Unshape,
     lever_name,
 )
-from meshkit_chaos.journal.binary_facts import SIMULATED
 from meshkit_chaos.journal.events import MemberUp
+from meshkit_chaos.journal.executable_info import SIMULATED
 from meshkit_chaos.plan import Capabilities
 from meshkit_chaos.scenario.certificates import certificate_templates
 from meshkit_chaos.scenario.environment import EnvironmentDescription, SimulatedMesh
-from meshkit_chaos.scenario.lint.reachable_thresholds import address_templates
+from meshkit_chaos.scenario.lint.template_names import address_templates
 from meshkit_chaos.slo import Check, CheckResult, CommandCheck, Duration, TcpCheck
 
 _RESPONSE_TIME_S: Final = 0.001

@@ -26,7 +26,7 @@ from meshkit_chaos.journal import events as ev
 from meshkit_chaos.plan import Capabilities
 from meshkit_chaos.promql import Labels, format_labels, label, make_labels
 from meshkit_chaos.scenario.environment import EnvironmentDescription, LeaderLease, MetricsSettings, SimulatedMesh
-from meshkit_chaos.scenario.simulated_world import (
+from meshkit_chaos.scenario.scenario_test_model import (
     HealthGauge,
     LeaderGauge,
     ProbeRequirement,

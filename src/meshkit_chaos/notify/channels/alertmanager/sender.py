@@ -16,7 +16,7 @@ from typing import Any, ClassVar, Final
 
 from meshkit_chaos.clock import format_iso
 from meshkit_chaos.notify.channels.channel_settings import Channel
-from meshkit_chaos.notify.channels.send_only import SendOnlySender
+from meshkit_chaos.notify.channels.send_only_sender import SendOnlySender
 from meshkit_chaos.notify.channels.sender_context import SenderContext
 from meshkit_chaos.notify.delivery_types import (
     Delivered,

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from typing import Annotated
 
-from meshkit_chaos.config.annotations import Field
+from meshkit_chaos.config.field_annotations import Field
 from meshkit_chaos.config.field_types import Line, PositiveDuration, optional_key, required_key
 from meshkit_chaos.config.problem_collector import Location
+from meshkit_chaos.notify.channels.common_yaml_keys import ChannelKeys, Names, Secret, Url, lint_url, to_base_url, to_secret_ref
 from meshkit_chaos.notify.channels.github.issue_tracker import API, LABELS, LAG, GitHubIssues
-from meshkit_chaos.notify.channels.shared_keys import ChannelKeys, Names, Secret, Url, lint_url, to_base_url, to_secret_ref
 from meshkit_chaos.slo import Duration
 
 

@@ -27,12 +27,12 @@ from meshkit_chaos.notify.channels.mail.body_rendering import MAX_BYTES, MailTex
 from meshkit_chaos.notify.channels.mail.oauth2 import AccessTokens, FixedAccessToken, TokenEndpoint
 from meshkit_chaos.notify.channels.mail.smtp_client import SmtpClient
 from meshkit_chaos.notify.channels.mail_address import parse_mail_address
-from meshkit_chaos.notify.channels.send_only import SendOnlySender
+from meshkit_chaos.notify.channels.send_only_sender import SendOnlySender
 from meshkit_chaos.notify.channels.sender_context import SenderContext
 from meshkit_chaos.notify.delivery_types import Delivered, Delivery, NotifyAction, SendOutcome
 from meshkit_chaos.notify.sender_protocol import RateLimit, RequestPreview, Sender
 from meshkit_chaos.scenario.metric_sources import SecretRef
-from meshkit_chaos.scenario.names import name_key
+from meshkit_chaos.scenario.name_comparison import name_key
 from meshkit_chaos.slo import Duration
 
 Security = Literal["tls", "starttls", "none"]

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from meshkit_chaos.config.field_types import Line, optional_key, required_key
 from meshkit_chaos.config.problem_collector import Location
-from meshkit_chaos.notify.channels.shared_keys import ChannelKeys, Secret, Url, lint_url, to_base_url, to_secret_ref
+from meshkit_chaos.notify.channels.common_yaml_keys import ChannelKeys, Secret, Url, lint_url, to_base_url, to_secret_ref
 from meshkit_chaos.notify.channels.slack.sender import API, SlackBot
 
 

@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 from typing import Any, ClassVar
 
 from meshkit_chaos.notify.channels.channel_settings import Channel
-from meshkit_chaos.notify.channels.send_only import SendOnlySender, read_secret_url
+from meshkit_chaos.notify.channels.send_only_sender import SendOnlySender, read_secret_url
 from meshkit_chaos.notify.channels.sender_context import SenderContext
 from meshkit_chaos.notify.channels.slack.block_kit import MAX_CHARS, SlackContent, build_mentions, render_slack_message
 from meshkit_chaos.notify.delivery_types import Delivered, Delivery, MaybeDelivered, NotifyAction, Receipt, SendOutcome

@@ -21,7 +21,7 @@ from meshkit_chaos.notify.message_truncation import MessageLimits, fit_message
 from meshkit_chaos.notify.owner import Owner
 from meshkit_chaos.notify.sparkline import format_trend_values
 from meshkit_chaos.notify.text_sanitisation import sanitise_line
-from meshkit_chaos.scenario.names import name_key
+from meshkit_chaos.scenario.name_comparison import name_key
 
 MAX_BYTES: Final = 20_000
 CARD_VERSION: Final = "1.4"

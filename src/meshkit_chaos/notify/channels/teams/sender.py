@@ -18,7 +18,7 @@ from typing import ClassVar, Final
 from msgspec import structs
 
 from meshkit_chaos.notify.channels.channel_settings import Channel
-from meshkit_chaos.notify.channels.send_only import SendOnlySender, read_secret_url
+from meshkit_chaos.notify.channels.send_only_sender import SendOnlySender, read_secret_url
 from meshkit_chaos.notify.channels.sender_context import SenderContext
 from meshkit_chaos.notify.channels.teams.adaptive_card import MAX_BYTES, Card, render_card, select_mentions
 from meshkit_chaos.notify.delivery_types import (

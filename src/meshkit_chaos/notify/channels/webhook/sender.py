@@ -17,7 +17,7 @@ import msgspec
 
 from meshkit_chaos.clock import format_iso
 from meshkit_chaos.notify.channels.channel_settings import Channel
-from meshkit_chaos.notify.channels.send_only import SendOnlySender, read_secret_url
+from meshkit_chaos.notify.channels.send_only_sender import SendOnlySender, read_secret_url
 from meshkit_chaos.notify.channels.sender_context import SenderContext
 from meshkit_chaos.notify.delivery_types import (
     Delivered,

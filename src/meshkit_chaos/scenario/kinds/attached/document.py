@@ -33,7 +33,7 @@ from meshkit_chaos.scenario.kinds.attached.grammar import (
 )
 from meshkit_chaos.scenario.kinds.attached.process_managers import ProcessManager, lever_commands_for, observe_settings_for
 from meshkit_chaos.scenario.kinds.kind import LIFECYCLE_LEVERS
-from meshkit_chaos.scenario.lint.reachable_thresholds import template_names_of
+from meshkit_chaos.scenario.lint.template_names import template_names_of
 from meshkit_chaos.scenario.templates import TemplateNames
 
 _UNDO_LEVERS: Final[dict[LeverName, LeverName]] = {"kill": "start", "stop": "start", "pause": "resume"}

@@ -6,7 +6,7 @@ from typing import ClassVar, Literal
 
 from pydantic_core import PydanticCustomError
 
-from meshkit_chaos.config.annotations import model_validator
+from meshkit_chaos.config.field_annotations import model_validator
 from meshkit_chaos.config.field_types import DurationOrZero, Line, PositiveDuration, optional_key, required_key
 from meshkit_chaos.config.strict_model import StrictModel
 from meshkit_chaos.scenario.environment import (

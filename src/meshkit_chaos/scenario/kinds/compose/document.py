@@ -32,7 +32,7 @@ from meshkit_chaos.scenario.environment import (
 from meshkit_chaos.scenario.grammar.environment import CountedMembers, KindFileFormat
 from meshkit_chaos.scenario.kinds.compose.grammar import ComposeText, OtherServiceText, ReplicatedMembers
 from meshkit_chaos.scenario.kinds.compose.settings import DEFAULT_STOP_TIMEOUT, ComposeSettings
-from meshkit_chaos.scenario.lint.reachable_thresholds import template_names_of
+from meshkit_chaos.scenario.lint.template_names import template_names_of
 
 NonMember = TypeVar("NonMember", ClientDescription, DependencyDescription)
 

@@ -6,7 +6,7 @@ from typing import Annotated, Any
 
 from pydantic_core import PydanticCustomError
 
-from meshkit_chaos.config.annotations import Discriminator, Field, Tag, model_validator
+from meshkit_chaos.config.field_annotations import Discriminator, Field, Tag, model_validator
 from meshkit_chaos.config.field_defaults import as_list_field
 from meshkit_chaos.config.field_types import (
     TAG_PREFIX,

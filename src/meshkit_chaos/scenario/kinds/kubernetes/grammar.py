@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Annotated, ClassVar, Final
 
-from meshkit_chaos.config.annotations import Field, model_validator
+from meshkit_chaos.config.field_annotations import Field, model_validator
 from meshkit_chaos.config.field_types import Identifier, Line, PositiveDuration, optional_key, required_key
 from meshkit_chaos.config.strict_model import StrictModel
 from meshkit_chaos.scenario.grammar.drain import DrainText

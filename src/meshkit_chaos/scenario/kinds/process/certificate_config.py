@@ -11,7 +11,7 @@ from meshkit_chaos.scenario.certificates import DEFAULT_FILES, KEY, CertificateS
 from meshkit_chaos.scenario.checks import lint_template
 from meshkit_chaos.scenario.environment import EnvironmentDescription
 from meshkit_chaos.scenario.kinds.process.grammar_certificates import CertificatesText
-from meshkit_chaos.scenario.lint.reachable_thresholds import template_names_of
+from meshkit_chaos.scenario.lint.template_names import template_names_of
 from meshkit_chaos.slo import Duration
 
 _UNSAFE_PATH: Final = re.compile(r"^[/\\~]|(^|/)\.\.?(/|$)|/$|\\|\$\{")

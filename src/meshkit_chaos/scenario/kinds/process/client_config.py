@@ -10,7 +10,7 @@ from meshkit_chaos.scenario.build.binaries import lint_command
 from meshkit_chaos.scenario.checks import lint_check, lint_template, lint_url
 from meshkit_chaos.scenario.environment import ClientDescription, EnvironmentDescription
 from meshkit_chaos.scenario.kinds.process.grammar import ClientText, ProcessText
-from meshkit_chaos.scenario.lint.reachable_thresholds import template_names_of
+from meshkit_chaos.scenario.lint.template_names import template_names_of
 from meshkit_chaos.scenario.templates import MEMBER_TEMPLATES
 
 

@@ -12,7 +12,7 @@ from meshkit_chaos.scenario.environment import DependencyDescription, Environmen
 from meshkit_chaos.scenario.kinds.process.grammar import ProcessText
 from meshkit_chaos.scenario.kinds.process.grammar_dependencies import DependencyText
 from meshkit_chaos.scenario.kinds.process.lint_files import lint_files
-from meshkit_chaos.scenario.lint.reachable_thresholds import template_names_of
+from meshkit_chaos.scenario.lint.template_names import template_names_of
 from meshkit_chaos.scenario.templates import MEMBER_TEMPLATES
 
 

@@ -32,7 +32,7 @@ from meshkit_chaos.scenario.kinds.process.dependency_config import build_depende
 from meshkit_chaos.scenario.kinds.process.grammar import ProcessText
 from meshkit_chaos.scenario.kinds.process.lint_files import UNSAFE_PATH, lint_files
 from meshkit_chaos.scenario.kinds.process.lint_loopback import lint_loopback
-from meshkit_chaos.scenario.lint.reachable_thresholds import template_names_of
+from meshkit_chaos.scenario.lint.template_names import template_names_of
 from meshkit_chaos.scenario.templates import TemplateNames
 
 

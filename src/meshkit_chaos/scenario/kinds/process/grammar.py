@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Annotated, Any, Literal
 
-from meshkit_chaos.config.annotations import Discriminator, Field, Tag
+from meshkit_chaos.config.field_annotations import Discriminator, Field, Tag
 from meshkit_chaos.config.field_defaults import as_list_field
 from meshkit_chaos.config.field_types import (
     TAG_PREFIX,

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Annotated, Literal
 
-from meshkit_chaos.config.annotations import Field
+from meshkit_chaos.config.field_annotations import Field
 from meshkit_chaos.config.field_defaults import as_list_field
 from meshkit_chaos.config.field_types import Identifier, Line, PositiveDuration, optional_key
 from meshkit_chaos.config.strict_model import StrictModel

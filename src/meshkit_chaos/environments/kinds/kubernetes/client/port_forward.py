@@ -25,7 +25,7 @@ from meshkit_chaos.environments.kinds.kubernetes.client.connection import ApiCon
 from meshkit_chaos.environments.kinds.kubernetes.client.resources import PODS
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.network.isolated_network import Streams
-from meshkit_chaos.network.request_stopwatch import pause_stopwatch, report_tool_failure
+from meshkit_chaos.network.request_timeout import pause_stopwatch, report_tool_failure
 
 PROTOCOL: Final = "v4.channel.k8s.io"
 DATA_CHANNEL: Final = b"\0"

@@ -16,7 +16,7 @@ from msgspec import Meta, Struct
 
 from meshkit_chaos.environments.kinds.kubernetes.client.resources import POD_CHAOS, KubeObject, dig
 from meshkit_chaos.environments.kinds.kubernetes.cluster_requirements import AccessRight
-from meshkit_chaos.environments.kinds.kubernetes.fake.behaviour import ClusterBehaviour
+from meshkit_chaos.environments.kinds.kubernetes.fake.cluster_settings import ClusterBehaviour
 from meshkit_chaos.environments.kinds.kubernetes.fake.object_store import ObjectStore, StatusFailure
 from meshkit_chaos.errors import CannotRun
 

@@ -13,7 +13,7 @@ from meshkit_chaos.environments.kinds.kubernetes.client.resources import ApiReso
 from meshkit_chaos.environments.kinds.kubernetes.cluster_requirements import AccessRight
 from meshkit_chaos.environments.kinds.kubernetes.fake.admission import ADMINISTRATOR, check_admission, check_schema, is_allowed
 from meshkit_chaos.environments.kinds.kubernetes.fake.http_exchange import ApiExchange
-from meshkit_chaos.environments.kinds.kubernetes.fake.node import MEMORY_IN_USE, FakeNode
+from meshkit_chaos.environments.kinds.kubernetes.fake.kubelet_and_controllers import MEMORY_IN_USE, FakeNode
 from meshkit_chaos.environments.kinds.kubernetes.fake.object_store import ObjectStore, StatusFailure
 from meshkit_chaos.environments.kinds.kubernetes.fake.subresources import FakeSubresources
 

@@ -13,14 +13,14 @@ from contextlib import asynccontextmanager
 from pathlib import Path
 
 from meshkit_chaos.clock import SystemClock, ulid
+from meshkit_chaos.environments.kinds.kubernetes.actions.resource_usage_monitor import is_meter_pod
 from meshkit_chaos.environments.kinds.kubernetes.client.resources import NAMESPACES, KubeObject, dig, name_of
 from meshkit_chaos.environments.kinds.kubernetes.fake.admission import ADMINISTRATOR, check_schema
 from meshkit_chaos.environments.kinds.kubernetes.fake.api_server import CLUSTER_SCOPED_PREFIXES, FakeApiServer
-from meshkit_chaos.environments.kinds.kubernetes.fake.behaviour import ClusterBehaviour
 from meshkit_chaos.environments.kinds.kubernetes.fake.chaos_mesh import FakeChaosMesh
-from meshkit_chaos.environments.kinds.kubernetes.fake.node import FakeNode, first_container_status
+from meshkit_chaos.environments.kinds.kubernetes.fake.cluster_settings import ClusterBehaviour
+from meshkit_chaos.environments.kinds.kubernetes.fake.kubelet_and_controllers import FakeNode, first_container_status
 from meshkit_chaos.environments.kinds.kubernetes.fake.object_store import ObjectStore
-from meshkit_chaos.environments.kinds.kubernetes.levers.limit_meters import is_meter_pod
 from meshkit_chaos.environments.kinds.kubernetes.run_namespace import NAMESPACE_PREFIX
 from meshkit_chaos.environments.kinds.process.certificates.authority import (
     CertificatePair,

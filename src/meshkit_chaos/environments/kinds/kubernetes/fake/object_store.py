@@ -11,7 +11,7 @@ from typing import Any
 
 from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.environments.kinds.kubernetes.client.resources import KubeObject, dig, format_timestamp, name_of
-from meshkit_chaos.environments.kinds.kubernetes.fake.behaviour import ClusterBehaviour
+from meshkit_chaos.environments.kinds.kubernetes.fake.cluster_settings import ClusterBehaviour
 
 
 class StatusFailure(Exception):

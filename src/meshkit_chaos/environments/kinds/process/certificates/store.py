@@ -19,8 +19,8 @@ from meshkit_chaos.environments.kinds.process.certificates.authority import (
     issue_certificate,
     new_authority,
 )
-from meshkit_chaos.environments.state import MemberSpec
-from meshkit_chaos.environments.templates import render
+from meshkit_chaos.environments.state_directory import MemberSpec
+from meshkit_chaos.environments.template_substitution import render
 from meshkit_chaos.errors import CannotRun
 from meshkit_chaos.scenario.certificates import AUTHORITY, CERT, KEY, CertificateSettings
 from meshkit_chaos.scenario.environment import EnvironmentDescription

@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import Final
 
 from meshkit_chaos.clock import SystemClock
-from meshkit_chaos.environments.kinds.process.clocks.offset_file import ClockFile, ClockShift
+from meshkit_chaos.environments.kinds.process.clocks.faketime_offset_file import ClockFile, ClockShift
 
 _STEP_NS: Final = 10**6
 _OFTEN_S, _SELDOM_S = 0.01, 0.2

@@ -13,10 +13,10 @@ from pathlib import Path
 from typing import Final
 
 from meshkit_chaos.environments.kinds.process.member_specs import find_binary
-from meshkit_chaos.environments.templates import render
+from meshkit_chaos.environments.template_substitution import render
 from meshkit_chaos.errors import ChaosError
-from meshkit_chaos.native import byte_signatures, elf
-from meshkit_chaos.native.byte_source import Malformed
+from meshkit_chaos.native import elf, toolchain_signatures
+from meshkit_chaos.native.binary_file_reader import Malformed
 from meshkit_chaos.native.verify import FileSource, NotReadable, open_regular_file
 from meshkit_chaos.scenario.environment import EnvironmentDescription, binary_name_of
 
@@ -58,7 +58,7 @@ def faketime_incompatibility(program: Path, *, preloads: bool = False) -> str:
         return ""
     finally:
         os.close(descriptor)
-    if byte_signatures.GO_SECTION in image.sections:
+    if toolchain_signatures.GO_SECTION in image.sections:
         return f"{file} is written in Go, which reads the time from the kernel and not through the C library"
     if image.static:
         return f"{file} is statically linked, so it does not read the time through the system's C library"

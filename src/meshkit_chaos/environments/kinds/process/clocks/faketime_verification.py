@@ -12,10 +12,10 @@ from pathlib import Path
 from typing import Final
 
 from meshkit_chaos.environments.kinds.process.clocks import libfaketime
-from meshkit_chaos.environments.kinds.process.clocks.offset_file import ClockShift
+from meshkit_chaos.environments.kinds.process.clocks.faketime_offset_file import ClockShift
 from meshkit_chaos.environments.kinds.process.procfs import read_memory_mappings, read_proc_text, status_numbers
 from meshkit_chaos.environments.kinds.process.users import Account, can_reach_path
-from meshkit_chaos.environments.processes import MarkedProcess
+from meshkit_chaos.environments.marked_processes import MarkedProcess
 
 _OFFSET: Final = re.compile(rb"([+-]\d+)e-9\0")
 """An offset as ``ClockFile`` writes it. libfaketime keeps the text that it read last in a static buffer."""

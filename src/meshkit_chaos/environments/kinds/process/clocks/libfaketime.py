@@ -13,8 +13,8 @@ import platform
 from pathlib import Path
 from typing import Final
 
-from meshkit_chaos.environments.kinds.process.data_folder import Owner
-from meshkit_chaos.environments.state import MemberSpec
+from meshkit_chaos.environments.kinds.process.data_directory import Owner
+from meshkit_chaos.environments.state_directory import MemberSpec
 from meshkit_chaos.scenario.environment import ClockScope
 
 LIBRARY_NAME: Final = "libfaketimeMT.so.1"

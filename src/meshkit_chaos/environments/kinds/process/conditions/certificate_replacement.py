@@ -15,18 +15,18 @@ from pathlib import Path
 from typing import Final
 
 from meshkit_chaos.durable_files import write_durably
-from meshkit_chaos.environments import processes
+from meshkit_chaos.environments import marked_processes
 from meshkit_chaos.environments.kinds.process.certificates import CertificateStore, ServedCertificate, fetch_served_certificate
 from meshkit_chaos.environments.kinds.process.certificates.authority import CertificatePair
 from meshkit_chaos.environments.kinds.process.certificates.handshake import certificate_digest
 from meshkit_chaos.environments.kinds.process.certificates.store import PemFiles, read_pem_files, write_private_files
 from meshkit_chaos.environments.kinds.process.conditions.connection_shutdown import disconnect, disconnect_unavailable_reason
 from meshkit_chaos.environments.kinds.process.conditions.handler_interface import MemberContext
-from meshkit_chaos.environments.kinds.process.conditions.member_folder import MemberFolder
-from meshkit_chaos.environments.state import ports_of
+from meshkit_chaos.environments.kinds.process.conditions.member_directory import MemberFolder
+from meshkit_chaos.environments.state_directory import ports_of
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.faults import Condition, OtherCertificate
-from meshkit_chaos.faults.figures import Figure
+from meshkit_chaos.faults.measurement_names import Figure
 from meshkit_chaos.json_codec import decode, encode
 from meshkit_chaos.scenario.certificates import AUTHORITY, CERT, KEY, CertificateSettings
 
@@ -187,7 +187,7 @@ async def _trigger_reload(member: MemberContext, condition: OtherCertificate, *,
         await _wait_for_handshake(member)
         return
     if name := _certificate_settings(member).reload:
-        processes.signal_process(member.processes[0], signal.Signals[f"SIG{name.upper()}"])
+        marked_processes.signal_process(member.processes[0], signal.Signals[f"SIG{name.upper()}"])
     if condition.reconnect:
         disconnect(member.processes)
 
@@ -220,7 +220,9 @@ async def _poll_certificate(
 
 def _is_running(member: MemberContext) -> bool:
     """Return whether the member has a process that is alive and not paused."""
-    return any(process.member == member.spec.name and not process.stopped for process in processes.find_marked(member.marker))
+    return any(
+        process.member == member.spec.name and not process.stopped for process in marked_processes.find_marked(member.marker)
+    )
 
 
 async def _fetch_certificate(member: MemberContext) -> ServedCertificate | None:

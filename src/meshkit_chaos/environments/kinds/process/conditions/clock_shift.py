@@ -11,18 +11,18 @@ from typing import Final
 
 from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.environments.kinds.process.clocks import libfaketime
+from meshkit_chaos.environments.kinds.process.clocks.faketime_offset_file import ClockFile
 from meshkit_chaos.environments.kinds.process.clocks.faketime_verification import has_machine_clock, has_read_offset
-from meshkit_chaos.environments.kinds.process.clocks.offset_file import ClockFile
 from meshkit_chaos.environments.kinds.process.clocks.offset_probe import start_clock_probe
 from meshkit_chaos.environments.kinds.process.conditions.descriptor_limit import is_out_of_descriptors
 from meshkit_chaos.environments.kinds.process.conditions.handler_interface import MemberContext
 from meshkit_chaos.environments.kinds.process.member_launcher import marker_variables
 from meshkit_chaos.environments.kinds.process.procfs import status_numbers
 from meshkit_chaos.environments.kinds.process.users import account_to_switch_to
-from meshkit_chaos.environments.processes import MarkedProcess, find_marked, kill_processes
+from meshkit_chaos.environments.marked_processes import MarkedProcess, find_marked, kill_processes
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.faults import Condition, MovedClock
-from meshkit_chaos.faults.figures import Figure
+from meshkit_chaos.faults.measurement_names import Figure
 
 _CLOCK: Final = SystemClock()
 _TRAVERSABLE_MODE: Final = 0o711

@@ -13,7 +13,7 @@ from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import Final
 
-from meshkit_chaos.environments.processes import MarkedProcess, read_process_stat
+from meshkit_chaos.environments.marked_processes import MarkedProcess, read_process_stat
 from meshkit_chaos.environments.syscalls import pidfd_getfd, pidfd_open
 
 _SOCKET: Final = "socket:"

@@ -18,7 +18,7 @@ from meshkit_chaos.environments.kinds.process.conditions.cgroups import (
 )
 from meshkit_chaos.environments.kinds.process.conditions.handler_interface import MemberContext
 from meshkit_chaos.faults import Condition, CpuLimit
-from meshkit_chaos.faults.figures import Figure
+from meshkit_chaos.faults.measurement_names import Figure
 
 _PERIOD_US: Final = 100_000
 _NO_LIMIT: Final[Limits] = {1: {"cpu.cfs_quota_us": "-1"}, 2: {"cpu.max": f"max {_PERIOD_US}"}}

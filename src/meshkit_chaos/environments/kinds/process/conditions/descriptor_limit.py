@@ -19,16 +19,16 @@ from msgspec import Struct, structs
 from meshkit_chaos.durable_files import write_durably
 from meshkit_chaos.environments.kinds.process.conditions.cgroups import read_words
 from meshkit_chaos.environments.kinds.process.conditions.handler_interface import MemberContext
-from meshkit_chaos.environments.kinds.process.conditions.logged_errors import (
+from meshkit_chaos.environments.kinds.process.conditions.log_error_counts import (
     NO_DESCRIPTORS,
     count_logged_errors,
     save_log_offset,
 )
 from meshkit_chaos.environments.kinds.process.procfs import open_files, read_proc_text
-from meshkit_chaos.environments.processes import MarkedProcess
+from meshkit_chaos.environments.marked_processes import MarkedProcess
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.faults import Condition, DescriptorLimit
-from meshkit_chaos.faults.figures import Figure
+from meshkit_chaos.faults.measurement_names import Figure
 from meshkit_chaos.json_codec import decode, encode
 
 _ORIGINAL_LIMITS = "usual"

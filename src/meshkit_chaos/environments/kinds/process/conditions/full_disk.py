@@ -11,12 +11,12 @@ from typing import Final
 
 from meshkit_chaos.environments.kinds.process.conditions.cgroups import read_number, read_words
 from meshkit_chaos.environments.kinds.process.conditions.handler_interface import MemberContext
-from meshkit_chaos.environments.kinds.process.conditions.logged_errors import NO_SPACE, count_logged_errors, save_log_offset
+from meshkit_chaos.environments.kinds.process.conditions.log_error_counts import NO_SPACE, count_logged_errors, save_log_offset
 from meshkit_chaos.environments.kinds.process.member_disk import disks_unavailable_reason, has_disk
 from meshkit_chaos.environments.kinds.process.procfs import open_files, read_proc_text
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.faults import Condition, DiskFill
-from meshkit_chaos.faults.figures import Figure
+from meshkit_chaos.faults.measurement_names import Figure
 
 _FILLER_FILE: Final = ".filled-by-meshkit-chaos"
 _FILL_RECORD: Final = "left"

@@ -10,11 +10,11 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Protocol
 
-from meshkit_chaos.environments.acts.interface import LocalMemberAccess
-from meshkit_chaos.environments.processes import MarkedProcess
-from meshkit_chaos.environments.state import MemberSpec
+from meshkit_chaos.environments.actions.interface import LocalMemberAccess
+from meshkit_chaos.environments.marked_processes import MarkedProcess
+from meshkit_chaos.environments.state_directory import MemberSpec
 from meshkit_chaos.faults import Condition
-from meshkit_chaos.faults.figures import Figure
+from meshkit_chaos.faults.measurement_names import Figure
 from meshkit_chaos.scenario.environment import EnvironmentDescription
 
 

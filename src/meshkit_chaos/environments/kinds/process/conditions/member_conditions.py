@@ -18,13 +18,13 @@ import msgspec
 from msgspec import structs
 
 from meshkit_chaos.durable_files import write_durably
-from meshkit_chaos.environments.acts.interface import LocalMemberAccess
-from meshkit_chaos.environments.acts.member_actions import ACTION_HANDLERS, MemberActions
+from meshkit_chaos.environments.actions.interface import LocalMemberAccess
+from meshkit_chaos.environments.actions.member_actions import ACTION_HANDLERS, MemberActions
 from meshkit_chaos.environments.kinds.process.certificates import with_certificates
 from meshkit_chaos.environments.kinds.process.conditions.handler_interface import MemberContext
 from meshkit_chaos.environments.kinds.process.conditions.handler_registry import CONDITION_HANDLERS
-from meshkit_chaos.environments.processes import MarkedProcess
-from meshkit_chaos.environments.state import MemberSpec
+from meshkit_chaos.environments.marked_processes import MarkedProcess
+from meshkit_chaos.environments.state_directory import MemberSpec
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.faults import ConditionName, Impose, Lift, ProcessHit, Reading, condition_name
 from meshkit_chaos.json_codec import decode, encode

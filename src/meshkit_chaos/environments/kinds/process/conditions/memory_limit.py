@@ -24,7 +24,7 @@ from meshkit_chaos.environments.kinds.process.conditions.cgroups import (
 from meshkit_chaos.environments.kinds.process.conditions.handler_interface import MemberContext
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.faults import Condition, MemoryLimit
-from meshkit_chaos.faults.figures import Figure
+from meshkit_chaos.faults.measurement_names import Figure
 
 _PROC: Final = Path("/proc")
 _INITIAL_USAGE_FILE: Final = "in-all"

@@ -1,0 +1,103 @@
+"""Trials: single runs of a commit, reduced to the data that a bisect search or a comparison needs."""
+
+from __future__ import annotations
+
+from typing import Final, Literal
+
+from msgspec import Struct, structs
+
+from meshkit_chaos.judge.repeated_run_verdicts import objective_verdicts
+from meshkit_chaos.judge.verdict import Measurement, Verdict, VerdictName
+
+TrialPurpose = Literal["reproduce", "search", "confirm", "second step", "compare"]
+_MAX_INTERVAL_SHARE: Final = 1 / 3
+"""An interval wider than this share of the limit has gaps in its samples, and may hide a failure."""
+
+
+class InjectionPoint(Struct, frozen=True, kw_only=True):
+    """The values that reproduce a run's injection: its seed, and its offset after the baseline in nanoseconds."""
+
+    seed: int
+    moment: int = 0
+
+
+class ObjectiveResult(Struct, frozen=True, kw_only=True):
+    """Whether an objective failed in one run, and its measured time in nanoseconds.
+
+    ``hi`` is None if the time is only known to exceed ``lo``. Both are None if no time was measured.
+    """
+
+    failed: bool
+    lo: int | None = None
+    hi: int | None = None
+    limit: int | None = None
+
+    @property
+    def verdict(self) -> VerdictName:
+        """The objective's verdict, which is inconclusive if it did not fail but its upper bound exceeds the limit."""
+        if self.failed:
+            return "fail"
+        return "inconclusive" if self.hi and self.limit and self.hi > self.limit else "pass"
+
+
+class CommitTrial(Struct, frozen=True, kw_only=True):
+    """One run of one commit in a bisect search or a comparison.
+
+    ``results`` holds only the objectives that the run decided, and ``problem`` explains why any others are missing.
+    """
+
+    id: str
+    commit: str
+    aim: InjectionPoint
+    purpose: TrialPurpose
+    results: dict[str, ObjectiveResult]
+    machine: str = ""
+    seconds: float = 0.0
+    problem: str = ""
+
+
+def extract_objective_results(verdict: Verdict) -> dict[str, ObjectiveResult]:
+    """Return the results of the objectives that passed or failed in a run, by name.
+
+    An inconclusive objective is not evidence for or against a commit. It is included only if the run was otherwise sound and
+    its time was too close to the limit to decide.
+    """
+    findings = [finding for finding in verdict.findings if not finding.informational]
+    assumptions_hold = all(finding.verdict == "pass" for finding in findings if finding.about != "objective")
+    times = {finding.id: finding.measured for finding in findings if finding.about == "objective"}
+    return {
+        name: _to_objective_result(times[name], failed=outcome == "fail")
+        for name, outcome in objective_verdicts(verdict).items()
+        if outcome in ("pass", "fail") or (assumptions_hold and outcome == "inconclusive" and _straddles_limit(times[name]))
+    }
+
+
+def _straddles_limit(time: Measurement | None) -> bool:
+    """Return whether a measured time is a narrow interval that contains its limit."""
+    return (
+        time is not None
+        and time.hi is not None
+        and time.lo <= time.limit < time.hi <= time.lo + time.limit * _MAX_INTERVAL_SHARE
+    )
+
+
+def _to_objective_result(time: Measurement | None, *, failed: bool) -> ObjectiveResult:
+    return ObjectiveResult(failed=failed, lo=time.lo, hi=time.hi, limit=time.limit) if time else ObjectiveResult(failed=failed)
+
+
+def explain_undecided(verdict: Verdict) -> str:
+    """Return the reason why a run left something undecided, or an empty string if it did not.
+
+    Findings that are not about objectives take precedence, because they explain more.
+    """
+    undecided = [one for one in verdict.findings if one.verdict not in ("pass", "fail") and not one.informational]
+    return min(undecided, key=lambda one: one.about == "objective").sentence if undecided else ""
+
+
+def with_limit(trial: CommitTrial, limit: int) -> CommitTrial:
+    """Return the trial as if every timed objective had this limit, in nanoseconds."""
+    results = {
+        name: one if one.lo is None else structs.replace(one, failed=one.hi is None or one.lo > limit, limit=limit)
+        for name, one in trial.results.items()
+    }
+    return structs.replace(trial, results=results)

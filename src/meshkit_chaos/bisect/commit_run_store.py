@@ -1,0 +1,69 @@
+"""Stores the trials of one bisect search on disk, and synchronizes them with other machines.
+
+Each trial is a file that is written once, atomically. A search can therefore be killed at any time, and several machines can
+add to a directory, a bucket or a git branch in any order. Trials of different searches have different prefixes and never mix.
+"""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Container
+from pathlib import Path
+
+import msgspec
+
+from meshkit_chaos.bisect.commit_run_results import CommitTrial
+from meshkit_chaos.errors import JournalDamaged
+from meshkit_chaos.history.file_store import FileStore, FolderStore
+from meshkit_chaos.json_codec import decode, encode
+
+
+class TrialStore:
+    """The stored trials of one bisect search.
+
+    ``question`` holds everything that determines what a run of a commit shows, and identifies the search. Trials of commits
+    that are not in ``commits`` are ignored.
+    """
+
+    def __init__(self, folder: Path, *, question: object, commits: Container[str]) -> None:
+        self._store, self._commits = FolderStore(folder), commits
+        self._prefix = f"bisect-{hashlib.sha256(encode(question)).hexdigest()[:16]}/"
+        self._trials = {name: _load_trial(self._store, name) for name in self._list_trial_files(self._store)}
+
+    @property
+    def trials(self) -> list[CommitTrial]:
+        """The trials of the commits in the search, oldest first."""
+        return [trial for _, trial in sorted(self._trials.items()) if trial.commit in self._commits]
+
+    def add(self, trial: CommitTrial) -> None:
+        """Save a trial to disk."""
+        self._keep(f"{self._prefix}{trial.id}.json", trial)
+
+    def sync_with(self, shared: FileStore) -> None:
+        """Copy trials in both directions, so that this store and the shared store both have all of them.
+
+        Raises HistoryProblem or JournalDamaged.
+        """
+        remote = self._list_trial_files(shared)
+        for name in remote - self._trials.keys():
+            self._keep(name, _load_trial(shared, name))
+        if local_only := self._trials.keys() - remote:
+            shared.add({name: encode(self._trials[name]) for name in local_only})
+
+    def _keep(self, name: str, trial: CommitTrial) -> None:
+        """Write a trial to the local directory under this name, and keep it in memory."""
+        self._store.add({name: encode(trial)})
+        self._trials[name] = trial
+
+    def _list_trial_files(self, store: FileStore) -> set[str]:
+        """Return the names of the files in a store that belong to this search."""
+        return {name for name in store.names() if name.startswith(self._prefix)}
+
+
+def _load_trial(store: FileStore, name: str) -> CommitTrial:
+    """Load a trial from a file in a store. Raise JournalDamaged if the file is invalid."""
+    try:
+        return decode(store.read(name), CommitTrial)
+    except (msgspec.MsgspecError, ValueError) as error:
+        hint = "delete that file; the search then continues without that run"
+        raise JournalDamaged(f"{store.where}/{name} is not a valid bisect run: {error}", hint=hint) from error

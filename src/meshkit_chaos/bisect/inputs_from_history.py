@@ -1,0 +1,113 @@
+"""Finds the inputs for a bisect search in the history: the good and bad commits, and the injection points.
+
+The range matches the suspects on the scenario's page. It is the range of a lasting change, or else runs from the last pass to
+the next failure.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Sequence
+from typing import Final
+
+from msgspec import Struct, structs
+
+from meshkit_chaos.bisect.commit_run_results import InjectionPoint
+from meshkit_chaos.dashboard.change_detection.lasting_changes import find_lasting_changes, runs_oldest_first
+from meshkit_chaos.dashboard.change_detection.suspect_builds import (
+    SCENARIO_RESULTS,
+    find_explaining_change,
+    find_failure_streak,
+)
+from meshkit_chaos.dashboard.shared.branches import branch_of
+from meshkit_chaos.history.data_model import HistoryReader, PastScenario, ResultQuery
+from meshkit_chaos.history.non_code_changes import describe_other_changes
+from meshkit_chaos.history.results_by_cluster import cluster_of, is_single_fanout, restrict_to_cluster
+
+_MAX_INJECTION_POINTS: Final = 3
+_SEVERITIES: Final = ("low", "medium", "high", "critical")
+
+
+class RecordedFailure(Struct, frozen=True, kw_only=True):
+    """A scenario's newest failure in the history, with the commit range and injection points for bisecting it.
+
+    ``failed`` is the failed result. ``good`` and ``bad`` are commits, and are empty if the history has none. ``window`` is the
+    injection window in nanoseconds. ``current`` is true if no pass followed the failure, and ``first`` if it also directly
+    followed a pass. ``besides`` lists what else changed.
+    """
+
+    failed: PastScenario
+    good: str
+    bad: str
+    objective: str
+    aims: tuple[InjectionPoint, ...]
+    window: int
+    current: bool
+    first: bool
+    besides: tuple[str, ...]
+
+
+def find_recorded_failures(
+    reader: HistoryReader, *, scenarios: Sequence[str], environment_class: str, branch: str | None
+) -> list[RecordedFailure]:
+    """Return the newest failure of each scenario that has failed, most severe first.
+
+    If ``branch`` is None, each scenario uses the branch of its newest failure.
+    """
+    subject = {"branch": branch} if branch else {}
+    query = ResultQuery(environment_class=environment_class, subject=subject, newest=SCENARIO_RESULTS)
+    found = [
+        failure
+        for name in scenarios
+        if (failure := _analyze_failure(_load_results(reader, structs.replace(query, scenarios=(name,)))))
+    ]
+    return sorted(found, key=lambda failure: -_SEVERITIES.index(failure.failed.severity))
+
+
+def _load_results(reader: HistoryReader, query: ResultQuery) -> list[PastScenario]:
+    """Load the passes and failures that name a commit, from the cluster that failed last if it has earlier results."""
+    failed = reader.results(structs.replace(query, verdicts=("fail",), newest=1))
+    in_cluster = reader.results(restrict_to_cluster(cluster_of(failed[0]), query)) if failed and cluster_of(failed[0]) else ()
+    results = reader.results(query) if is_single_fanout(in_cluster) else in_cluster
+    return [one for one in results if one.verdict in ("pass", "fail") and one.subject.get("commit")]
+
+
+def _analyze_failure(results: Sequence[PastScenario]) -> RecordedFailure | None:
+    """Describe the newest failure among a scenario's results (newest first), or return None if none failed."""
+    failed = next((one for one in results if one.verdict == "fail"), None)
+    if failed is None:
+        return None
+    on_branch = [one for one in results if branch_of(one.subject) == branch_of(failed.subject)]
+    good, bad = _find_good_and_bad(failed, on_branch)
+    runs = [run for one in on_branch[: on_branch.index(bad) + 1] for run in one.runs if run.verdict == "fail"][::-1]
+    missed = Counter(one.name for run in bad.runs for one in run.objectives if one.verdict == "fail" and not one.informational)
+    return RecordedFailure(
+        failed=failed,
+        good=good.subject["commit"] if good else "",
+        bad=bad.subject["commit"],
+        objective=max(missed, key=missed.__getitem__, default=""),
+        aims=tuple(dict.fromkeys(InjectionPoint(seed=run.seed, moment=run.moment or 0) for run in runs))[
+            :_MAX_INJECTION_POINTS
+        ],
+        window=max((run.spread or 0 for run in runs), default=0),
+        current=on_branch[0] is failed,
+        first=[one.verdict for one in on_branch[:2]] == ["fail", "pass"],
+        besides=describe_other_changes(good, bad) if good else (),
+    )
+
+
+def _find_good_and_bad(failed: PastScenario, results: Sequence[PastScenario]) -> tuple[PastScenario | None, PastScenario]:
+    """Return the last good and the first bad result for a failure. The good result is None if there is none."""
+    bad, good, _ = find_failure_streak(failed, results)
+    change = find_explaining_change(find_lasting_changes(runs_oldest_first(results)).shifts, failed)
+    if change is not None:
+        invocations = [one.invocation for one in results]
+        before, after = map(invocations.index, change.between)
+        # Times may change before the first failure, but a search needs a build that fails.
+        good, bad = results[before], next((one for one in results[after::-1] if one.verdict == "fail"), failed)
+    if good is None:
+        return None, bad
+    # A commit that passed in one nightly run and failed in another is not good.
+    failing = {one.subject["commit"] for one in results if one.verdict == "fail"}
+    older = results[max(results.index(good), results.index(bad)) :]
+    return next((one for one in older if one.subject["commit"] not in failing), None), bad

@@ -1,0 +1,167 @@
+"""The main loop of ``bisect``: choose a commit, build and run it, record the trial, and assemble the result."""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Sequence
+from dataclasses import dataclass
+from statistics import fmean
+from typing import Final
+
+from meshkit_chaos.bisect.build_comparison import MAX_PAIRS
+from meshkit_chaos.bisect.commit_builds import CommitBuild
+from meshkit_chaos.bisect.commit_range import GOOD, CommitRange, iter_positions
+from meshkit_chaos.bisect.commit_run_results import CommitTrial, with_limit
+from meshkit_chaos.bisect.commit_run_store import TrialStore
+from meshkit_chaos.bisect.commit_runs import CommitRunner, describe_trial
+from meshkit_chaos.bisect.result_files import BisectResult
+from meshkit_chaos.bisect.search_algorithm import CulpritSearch, SearchSettings, SearchState
+from meshkit_chaos.bisect.search_report import collect_search_notes, collect_tried_commits, describe_outcome, format_certainty
+from meshkit_chaos.clock import SystemClock
+from meshkit_chaos.environments.secrets import Secrets
+from meshkit_chaos.errors import HistoryProblem
+from meshkit_chaos.execution.environment_per_run import compute_environment_class
+from meshkit_chaos.logs import logger
+from meshkit_chaos.scenario.model import Scenario
+from meshkit_chaos.slo import Duration
+from meshkit_chaos.text_formatting import format_count
+
+_MAX_RUNS_WITHOUT_VERDICT: Final = 20
+_EXPECTED_FAILURES: Final = 12
+"""The suggested ``compare`` command gets enough runs to expect this many failures."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Bisection:
+    """A search for the commit that made a scenario fail, which builds and runs the candidate commits.
+
+    ``share`` is the location through which machines exchange trials. ``limit`` replaces the scenario's limit for all measured
+    times.
+    """
+
+    runner: CommitRunner
+    scenario: Scenario
+    history: CommitRange
+    settings: SearchSettings
+    log: TrialStore
+    share: str | None
+    limit: Duration | None
+
+    def run_search(self, *, runs: int, time_budget: Duration | None) -> str:
+        """Run trials until the search ends or its budget is used up. Return why it ended early, or an empty string."""
+        clock = SystemClock()
+        start_ns = clock.monotonic_ns()
+        trials: list[CommitTrial] = []
+        self._exchange_trials()
+        for end in (self.history.bad, GOOD):
+            self.runner.builds.require_build(self.history.commits[end])
+        while True:
+            search = self._build_search()
+            state = search.state()
+            if state.next_run is None:
+                return "The failure does not reproduce on this machine." if state.outcome == "unfinished" else ""
+            if len(trials) >= runs:
+                return f"The budget of {format_count(runs, 'run')} is used up."
+            if time_budget is not None and clock.monotonic_ns() - start_ns >= time_budget.ns:
+                return f"The budget of {time_budget} is used up."
+            if len(trials) >= _MAX_RUNS_WITHOUT_VERDICT and not any(
+                map(search.is_evidence, trials[-_MAX_RUNS_WITHOUT_VERDICT:])
+            ):
+                return f"{_MAX_RUNS_WITHOUT_VERDICT} runs in a row had no verdict, the last because {trials[-1].problem}."
+            position, aim, purpose = state.next_run
+            commit = self.history.commits[position]
+            if problem := self.runner.builds.get_or_build(commit).problem:
+                logger.warning(f"  the build failed: {problem}")
+                continue
+            trials.append(trial := self.runner.run(self.scenario, commit, aim=aim, purpose=purpose))
+            self._keep(trial)
+            outcome = describe_trial(self._apply_limit(trial), search.objective)
+            logger.info(f"run {len(self.log.trials)}, {_describe_progress(state, trial)}: {commit.short} {outcome}")
+
+    def result(self, *, branch: str, notes: Sequence[str], documents_changed: bool) -> BisectResult:
+        """Build the result of the bisect from the trials so far."""
+        search, commits, builds = self._build_search(), self.history.commits, self._builds_in_range()
+        state = search.state()
+        return BisectResult(
+            scenario=self.scenario.id,
+            objective=search.objective,
+            environment_class=compute_environment_class(self.runner.environment),
+            branch=branch,
+            good=commits[GOOD],
+            bad=commits[-1],
+            commits=len(commits) - 1,
+            outcome=state.outcome,
+            sentence=describe_outcome(search, state),
+            suspects=tuple(commits[one] for one in iter_positions(state.suspects.commits if state.suspects else 0)),
+            certainty=state.suspects.certainty if state.suspects else None,
+            steps=tuple(commits[one] for step in state.steps for one in iter_positions(step.commits)),
+            notes=(*collect_search_notes(search, state), *notes),
+            command=self._build_compare_command(search, state, documents_changed=documents_changed),
+            runs=len(search.trials),
+            builds=len(builds),
+            seconds=round(sum(one.seconds for one in search.trials) + sum(one.seconds for one in builds.values()), 3),
+            tried=tuple(collect_tried_commits(search, state, {commit: build.problem for commit, build in builds.items()})),
+        )
+
+    def _builds_in_range(self) -> dict[str, CommitBuild]:
+        """Return the known builds of the commits in the searched range, by commit hash."""
+        return {commit: build for commit, build in self.runner.builds.known.items() if commit in self.history.position}
+
+    def _apply_limit(self, trial: CommitTrial) -> CommitTrial:
+        """Return the trial evaluated against the custom time limit, or unchanged if there is none."""
+        return trial if self.limit is None else with_limit(trial, self.limit.ns)
+
+    def _build_search(self) -> CulpritSearch:
+        """Build the statistical search over the commits from all trials and builds so far."""
+        trials, builds = [self._apply_limit(trial) for trial in self.log.trials], self._builds_in_range()
+        mean_run_s = fmean(one.seconds for one in trials) if trials else 0
+        return CulpritSearch(
+            self.history,
+            self.settings,
+            trials=trials,
+            builds={self.history.position[commit]: build.identity for commit, build in builds.items()},
+            build_cost=fmean(one.seconds for one in builds.values()) / mean_run_s if mean_run_s and builds else 0,
+        )
+
+    def _keep(self, trial: CommitTrial) -> None:
+        """Add a trial to the log and share it with other machines. A failure to share is only a warning."""
+        self.log.add(trial)
+        try:
+            self._exchange_trials()
+        except HistoryProblem as error:  # it worked at the start, and the next exchange catches up
+            logger.warning(f"could not share the run yet: {error.message}")
+
+    def _exchange_trials(self) -> None:
+        """Upload this machine's trials and download those of other machines, if a shared location is set."""
+        if self.share is not None:
+            from meshkit_chaos.history.location_parser import open_remote_store  # noqa: PLC0415  # start-up time
+
+            with open_remote_store(self.share) as shared:
+                self.log.sync_with(shared)
+
+    def _build_compare_command(self, search: CulpritSearch, state: SearchState, *, documents_changed: bool) -> str:
+        """Return the ``compare`` command that demonstrates the result, or an empty string if there is no result yet."""
+        if state.outcome == "unfinished" or state.suspects is None or state.aim is None:
+            return ""
+        commits = self.history.commits
+        before, after = (
+            search.nearest_runnable(state.suspects.commits) if state.suspects.commits else ([GOOD], self.history.bad)
+        )
+        older = self.history.parent_outside_range(after) if state.outcome == "found" else ""
+        words = ["meshkit-chaos", "compare", older[:10] or commits[before[0]].short, commits[after].short, self.scenario.id]
+        words += ["--seed", str(state.aim.seed), "--moment", str(Duration(state.aim.moment))]
+        words += ["--documents-of", commits[-1].short] if documents_changed else []
+        failures = [trial.results[search.objective].failed for trial in search.decided if trial.commit == commits[after].id]
+        if any(failures) and not all(failures):
+            words += ["--runs", str(min(MAX_PAIRS, _EXPECTED_FAILURES * len(failures) // sum(failures)))]
+        redact = Secrets.from_description(self.runner.environment).redactor.text
+        return shlex.join(map(redact, [*words, *self.runner.options.words()]))
+
+
+def _describe_progress(state: SearchState, trial: CommitTrial) -> str:
+    """Return a phrase for the progress log: the search's current certainty, or the purpose of the trial."""
+    if trial.purpose == "search" and state.likeliest is not None:
+        return f"{format_certainty(state.likeliest.certainty)} certain"
+    return {"reproduce": "reproducing on the bad build", "confirm": "confirming the result"}.get(
+        trial.purpose, "checking for a second regression"
+    )

@@ -1,0 +1,149 @@
+"""Load the results of an invocation from its directory, by evaluating only its log and its run records."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
+from pathlib import Path
+
+from msgspec import structs
+
+from meshkit_chaos.campaign.invocation_log import InvocationStarted, RunAnnounced, ScenarioRefused, read_invocation_log
+from meshkit_chaos.campaign.scenario_loop import RUNS, control_folder
+from meshkit_chaos.errors import JournalDamaged
+from meshkit_chaos.journal.record_reader import read_record
+from meshkit_chaos.journal.run_record import Record
+from meshkit_chaos.journal.store import JOURNAL, read_journal
+from meshkit_chaos.judge.final_environment_state import complete_teardown_evidence, determine_environment_state
+from meshkit_chaos.judge.invocation_verdict import build_invocation_verdict
+from meshkit_chaos.judge.run_evaluation import judge
+from meshkit_chaos.judge.verdict import Finding, InvocationVerdict, Verdict
+from meshkit_chaos.scenario.model import Scenario, ScenarioFile
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Results:
+    """The results of one invocation: its first log line, its verdict, and the records of its runs.
+
+    ``records`` and ``folders`` are in the order of the verdict's runs. A record is None if it is missing or unreadable.
+    """
+
+    started: InvocationStarted
+    verdict: InvocationVerdict
+    records: tuple[Record | None, ...]
+    folders: tuple[Path, ...]
+
+
+def read_results(out: Path, *, what_if: ScenarioFile | None = None) -> Results:
+    """Evaluate every announced run of the invocation in ``out``.
+
+    ``what_if`` supplies other scenario definitions to evaluate with. Raises JournalDamaged if the directory contains no
+    invocation.
+    """
+    lines = read_invocation_log(out)
+    started = lines[0]
+    assert isinstance(started, InvocationStarted)
+    refusals = {line.scenario: line.reason for line in lines if isinstance(line, ScenarioRefused)}
+    scenarios = {scenario.id: scenario for scenario in what_if.scenarios} if what_if else {}
+    announced = [line for line in lines if isinstance(line, RunAnnounced)]
+    folders = tuple(out / line.folder for line in announced)
+    records = tuple(_try_read_record(folder, out) for folder in folders)
+    verdicts = [
+        _evaluate_run(line, record, started, scenarios.get(line.scenario))
+        if record is not None
+        else _verdict_without_record(line, started, refusals.get(line.scenario))
+        for line, record in zip(announced, records, strict=True)
+    ]
+    controls = tuple(_evaluate_control_runs(announced, folders, out, scenarios))
+    joined = build_invocation_verdict(
+        started.invocation, started.scenarios, verdicts, subject=started.subject, controls=controls
+    )
+    return Results(started=started, verdict=joined, records=records, folders=folders)
+
+
+def find_dirty_runs(out: Path) -> tuple[Path, ...]:
+    """Return the directories of the runs whose journals show that they left their environment dirty.
+
+    ``out`` is the directory of an invocation or of a single run.
+    """
+    journals = (out / JOURNAL, *sorted((out / RUNS).glob(f"*/*/{JOURNAL}")))
+    return tuple(journal.parent for journal in journals if journal.is_file() and _is_dirty(journal.parent))
+
+
+def is_torn_down(folder: Path) -> bool:
+    """Return whether everything that the run in ``folder`` deployed is gone, so that nothing needs recovery.
+
+    The run's journal must be readable.
+    """
+    entries, _, _ = read_journal(folder)
+    return bool(complete_teardown_evidence(Record(entries=tuple(entries))))
+
+
+def _is_dirty(folder: Path) -> bool:
+    """Return whether the journal in a run's directory shows a dirty environment. An unreadable journal does not."""
+    try:
+        entries, _, _ = read_journal(folder)
+    except JournalDamaged:
+        return False
+    return determine_environment_state(Record(entries=tuple(entries)))[0] == "dirty"
+
+
+def _try_read_record(folder: Path, out: Path) -> Record | None:
+    """Return the record of the run in ``folder``, or None if it is unreadable.
+
+    Raises JournalDamaged if ``folder`` is outside the invocation's directory ``out``.
+    """
+    if not folder.resolve().is_relative_to(out.resolve()):
+        raise JournalDamaged(f"the invocation log refers to a run outside its own directory: {folder}")
+    try:
+        return read_record(folder)
+    except JournalDamaged:
+        return None
+
+
+def _evaluate_run(line: RunAnnounced, record: Record, invocation: InvocationStarted, scenario: Scenario | None) -> Verdict:
+    """Return the verdict of an announced run, treating a record that belongs to another run as damaged."""
+    started = record.started
+    if started is not None and (started.run, started.plan.scenario.id) == (line.run, line.scenario):
+        return judge(record, scenario=scenario)
+    if started is not None:
+        record = replace(
+            record, damage=(*record.damage, "the journal belongs to a different run than the one in the invocation log")
+        )
+    title = _scenario_title(line, invocation)
+    return structs.replace(judge(record), run=line.run, scenario=line.scenario, title=title, repeat=line.number)
+
+
+def _evaluate_control_runs(
+    announced: Sequence[RunAnnounced], folders: Sequence[Path], out: Path, scenarios: Mapping[str, Scenario]
+) -> Iterator[Verdict]:
+    """Yield the verdicts of the control runs. A record counts only if its own journal marks it as a control run."""
+    for line, folder in zip(announced, folders, strict=True):
+        control_dir = control_folder(folder) if folder.name.isdecimal() else None
+        record = _try_read_record(control_dir, out) if control_dir is not None and (control_dir / JOURNAL).is_file() else None
+        started = record.started if record is not None else None
+        if record is not None and started is not None and started.control and started.plan.scenario.id == line.scenario:
+            yield judge(record, scenario=scenarios.get(line.scenario))
+
+
+def _scenario_title(line: RunAnnounced, invocation: InvocationStarted) -> str:
+    return next((scenario.title for scenario in invocation.scenarios if scenario.id == line.scenario), "")
+
+
+def _verdict_without_record(line: RunAnnounced, started: InvocationStarted, rejection: str | None) -> Verdict:
+    """Return the verdict of an announced run that left no record: not-run if rejected, otherwise inconclusive."""
+    name, sentence = (
+        ("can-run", f"{line.scenario} was not run: {rejection}") if rejection else ("has-record", "the run left no journal")
+    )
+    finding = Finding(about="assumption", id=name, verdict="not-run" if rejection else "inconclusive", sentence=sentence)
+    return Verdict(
+        run=line.run,
+        scenario=line.scenario,
+        title=_scenario_title(line, started),
+        verdict=finding.verdict,
+        outcome="not-run" if rejection else "crashed",
+        environment="untouched" if rejection else "unknown",
+        findings=(finding,),
+        repeat=line.number,
+        subject=started.subject,
+    )

@@ -1,0 +1,237 @@
+"""Kill, stop or pause one child process of a member with its descendants, leaving the main process running.
+
+The targeted processes are recorded first, by pid and start time, so that any process can undo the action. The member's
+supervisor is expected to restart what died. If it does not, the whole member is killed so that it can be started afresh.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import re
+import signal
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from dataclasses import replace
+from pathlib import Path
+from typing import Final
+
+from meshkit_chaos.environments import marked_processes
+from meshkit_chaos.environments.actions.interface import ActionContext
+from meshkit_chaos.environments.marked_processes import MarkedProcess, signal_took_effect
+from meshkit_chaos.errors import EnvironmentProblem
+from meshkit_chaos.faults import ProcessHit
+from meshkit_chaos.faults.measurement_names import Figure
+from meshkit_chaos.slo import Duration
+
+_TARGETS_DIR: Final = "hit"
+_POLL_INTERVAL_S: Final = 0.01
+_SCAN_INTERVAL_S: Final = 0.1
+_SIGNAL_TIMEOUT: Final = Duration(2 * 10**9)
+_RESTART_TIMEOUT: Final = Duration(12 * 10**9)
+"""How long a supervisor may take to restart a dead process. Patroni checks every ten seconds."""
+
+
+class ProcessHitHandler:
+    """The action handler that kills, stops or pauses one child process of a member, as a ``ProcessHit`` specifies."""
+
+    async def validate(self, context: ActionContext, condition: ProcessHit) -> None:
+        """Raise EnvironmentProblem unless exactly one child process of the member matches the condition."""
+        _select_process(context, context.running(), condition)
+
+    async def do(self, context: ActionContext, condition: ProcessHit) -> None:
+        """Signal the matching process and its descendants. A repeated call targets the same processes, not replacements."""
+        if not (targets := _load_targets(context)):
+            running = context.running()
+            targets = _process_tree(_select_process(context, running, condition), running)
+            _save_targets(context, targets)
+        if condition.act == "stop":
+            await _terminate(context, targets)
+            return
+        while True:  # also catch children forked before the freeze
+            await _signal_and_wait(context, targets, signal.SIGSTOP)
+            more = [
+                process
+                for process in _with_descendants(targets, context.running())
+                if process.identity not in _identities(targets)
+            ]
+            if not more:
+                break
+            _save_targets(context, more)
+            targets = (*targets, *more)
+        if condition.act == "kill":
+            await _signal_and_wait(context, targets, signal.SIGKILL)
+
+    async def undo(self, context: ActionContext, condition: ProcessHit) -> None:
+        """Resume the targeted processes, and after a kill or stop, wait for the supervisor to restart them.
+
+        If the supervisor does not do so in time, the whole member is killed.
+        """
+        await _signal_and_wait(context, _load_targets(context), signal.SIGCONT)
+        if condition.act == "pause" or not _load_targets(context):
+            return
+        if not await _wait_until(
+            lambda: _is_restarted(context.running(), condition), _RESTART_TIMEOUT, every_s=_SCAN_INTERVAL_S
+        ):
+            for process in context.running():
+                marked_processes.signal_process(process, signal.SIGKILL)
+            await _wait_until(lambda: not context.running(), _SIGNAL_TIMEOUT, every_s=_SCAN_INTERVAL_S)
+
+    async def measure(self, context: ActionContext, condition: ProcessHit, *, undone: bool) -> Mapping[Figure, float] | None:
+        """Count the targeted processes and how many still run, or after an undo, how many are still frozen."""
+        del condition
+        targets = _load_targets(context)
+        alive = _still_alive(targets)
+        frozen = sum(process.stopped for process in alive)
+        if undone:
+            return {Figure.PROCESSES_FROZEN: float(frozen)} if frozen else None
+        return (
+            {Figure.PROCESSES_HIT: float(len(targets)), Figure.PROCESSES_STILL_RUNNING: float(len(alive) - frozen)}
+            if targets
+            else None
+        )
+
+
+def _is_restarted(running: Sequence[MarkedProcess], condition: ProcessHit) -> bool:
+    """Return whether a matching process runs again, or the whole member is down and must be started first."""
+    return not running or bool(_find_matching(running, condition))
+
+
+def _select_process(context: ActionContext, running: Sequence[MarkedProcess], condition: ProcessHit) -> MarkedProcess:
+    """Return the one child process that matches the condition.
+
+    Raises EnvironmentProblem if none or several match, or if only the member's main process does.
+    """
+    matching = _find_matching(running, condition)
+    criteria = " and ".join(
+        text for text in (condition.program, condition.arguments and f"the pattern {condition.arguments!r}") if text
+    )
+    name = context.spec.name
+    if not matching and running and _matches(running[0], condition):
+        hint = "remove `process` to target the whole member, or select one of its child processes"
+        raise EnvironmentProblem(f"{criteria} matches only the main process of {name}, which supervises the others", hint=hint)
+    if not matching:
+        others = ", ".join(sorted({_program_name(process) for process in running[1:]})) or "nothing"
+        raise EnvironmentProblem(
+            f"no process of {name} matches {criteria}", hint=f"besides its main process, the member runs {others}"
+        )
+    if len(matching) > 1:
+        matches = "; ".join(
+            f"{process.pid}: {' '.join(marked_processes.read_argv(process.pid))[:80]}" for process in matching[:5]
+        )
+        hint = "add `arguments`, with a pattern that matches the command line of only one of them"
+        raise EnvironmentProblem(f"{len(matching)} processes of {name} match {criteria} ({matches})", hint=hint)
+    return matching[0]
+
+
+def _find_matching(running: Sequence[MarkedProcess], condition: ProcessHit) -> list[MarkedProcess]:
+    """Return the processes that match the condition, excluding the main process and descendants of other matches."""
+    matching = [process for process in running[1:] if _matches(process, condition)]
+    descendants = _identities(child for process in matching for child in _process_tree(process, running)[1:])
+    return [process for process in matching if process.identity not in descendants]
+
+
+def _matches(process: MarkedProcess, condition: ProcessHit) -> bool:
+    """Return whether a process has the program name and the argument pattern that the condition specifies."""
+    if condition.program and condition.program not in _program_names(process):
+        return False
+    return (
+        not condition.arguments or re.search(condition.arguments, " ".join(marked_processes.read_argv(process.pid))) is not None
+    )
+
+
+def _program_names(process: MarkedProcess) -> frozenset[str]:
+    """Return the names by which a process is known: ``argv[0]``, its executable, and ``comm``, which names scripts."""
+    found = {_program_name(process)}
+    folder = Path(f"/proc/{process.pid}")
+    with contextlib.suppress(OSError):
+        found.add((folder / "exe").readlink().name.removesuffix(" (deleted)"))
+    with contextlib.suppress(OSError):
+        found.add((folder / "comm").read_text(encoding="utf-8", errors="replace").strip())
+    return frozenset(found)
+
+
+def _program_name(process: MarkedProcess) -> str:
+    """Return the base name of a process's ``argv[0]``, or "?" if it is unknown."""
+    return next((Path(word).name for word in marked_processes.read_argv(process.pid)[:1]), "?")
+
+
+def _process_tree(root: MarkedProcess, running: Sequence[MarkedProcess]) -> tuple[MarkedProcess, ...]:
+    """Return a process followed by all its descendants among ``running``."""
+    return _with_descendants((root,), running)
+
+
+def _with_descendants(parents: Iterable[MarkedProcess], running: Sequence[MarkedProcess]) -> tuple[MarkedProcess, ...]:
+    """Return the given processes followed by all their descendants among ``running``."""
+    family = list(parents)
+    parent_of = {process.pid: marked_processes.parent_pid(process.pid) for process in running}
+    for parent in family:  # the list grows during iteration
+        known = {other.pid for other in family}
+        family += [process for process in running if parent_of[process.pid] == parent.pid and process.pid not in known]
+    return tuple(family)
+
+
+def _identities(targets: Iterable[MarkedProcess]) -> frozenset[str]:
+    """Return the ``pid@start`` identity of each process."""
+    return frozenset(process.identity for process in targets)
+
+
+def _still_alive(targets: Iterable[MarkedProcess]) -> list[MarkedProcess]:
+    """Return the given processes that are still alive, with their current state.
+
+    Only these are read, because scanning all processes is slow.
+    """
+    seen = ((process, marked_processes.read_process_stat(process.pid)) for process in targets)
+    now = (replace(process, state=stat[0]) for process, stat in seen if stat is not None and stat[1] == process.started)
+    return [process for process in now if process.alive]
+
+
+def _save_targets(context: ActionContext, targets: Iterable[MarkedProcess]) -> None:
+    """Record processes by identity in the state directory, before they are signalled. Raises EnvironmentProblem."""
+    try:
+        for process in targets:
+            (context.notes / _TARGETS_DIR / process.identity).mkdir(parents=True, exist_ok=True)
+    except OSError as error:
+        message = f"cannot save which process of {context.spec.name} is targeted: {error.strerror}"
+        raise EnvironmentProblem(message, hint="free some disk space in the temporary directory") from error
+
+
+def _load_targets(context: ActionContext) -> tuple[MarkedProcess, ...]:
+    """Return the processes that were recorded as targets of this layer, oldest first."""
+    folder = context.notes / _TARGETS_DIR
+    names = [entry.name.partition("@") for entry in folder.iterdir()] if folder.exists() else []
+    found = (MarkedProcess(pid=int(pid), started=int(since), state="?", member=context.spec.name) for pid, _, since in names)
+    return tuple(sorted(found, key=lambda process: (process.started, process.pid)))
+
+
+async def _signal_and_wait(context: ActionContext, targets: Sequence[MarkedProcess], signum: signal.Signals) -> None:
+    """Signal the targets that are alive, and wait until the signal has taken effect. Raises EnvironmentProblem."""
+
+    def signal_pending() -> bool:
+        pending = [process for process in _still_alive(targets) if not signal_took_effect(process, signum)]
+        for process in pending:
+            marked_processes.signal_process(process, signum)
+        return not pending
+
+    if not await _wait_until(signal_pending, _SIGNAL_TIMEOUT):
+        raise EnvironmentProblem(f"a process of {context.spec.name} did not react to {signum.name} within {_SIGNAL_TIMEOUT}")
+
+
+async def _terminate(context: ActionContext, targets: Sequence[MarkedProcess]) -> None:
+    """Send SIGTERM to the first target, as its supervisor would, and wait for all targets to exit."""
+    for process in _still_alive(targets[:1]):
+        marked_processes.signal_process(process, signal.SIGTERM)
+    within = context.description.stop_within
+    if not await _wait_until(lambda: not _still_alive(targets), within):
+        hint = "raise `stop_within`, or use the fault kill"
+        raise EnvironmentProblem(f"a process of {context.spec.name} did not exit within {within} of SIGTERM", hint=hint)
+
+
+async def _wait_until(done: Callable[[], bool], within: Duration, *, every_s: float = _POLL_INTERVAL_S) -> bool:
+    """Poll ``done`` until it returns True, and return False if the timeout expires first."""
+    try:
+        async with asyncio.timeout(within.seconds):
+            while not done():  # noqa: ASYNC110  # other processes offer no event to wait for
+                await asyncio.sleep(every_s)
+    except TimeoutError:
+        return False
+    return True

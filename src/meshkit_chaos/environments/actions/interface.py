@@ -1,0 +1,91 @@
+"""The interfaces for actions, which are applied to a member once per layer and undone once.
+
+By contrast, a condition handler keeps a state in force continuously. An action keeps no state apart from the files in its state
+directory, so another process can undo it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Protocol, TypeVar
+
+from meshkit_chaos.environments.command_execution import CommandResult
+from meshkit_chaos.environments.marked_processes import MarkedProcess
+from meshkit_chaos.environments.state_directory import MemberSpec
+from meshkit_chaos.faults.measurement_names import Figure
+from meshkit_chaos.network.isolated_network import Streams
+from meshkit_chaos.scenario.environment import EnvironmentDescription
+from meshkit_chaos.slo import Check, CheckResult, Duration
+
+C_contra = TypeVar("C_contra", contravariant=True)
+
+
+class MemberAccess(Protocol):
+    """The operations that an action needs from an environment: checking a member, and running allowed commands."""
+
+    async def check(self, member: str, check: Check, timeout: Duration) -> CheckResult:  # noqa: ASYNC109  # part of the check
+        ...
+
+    async def run_member_command(
+        self, member: str, argv: tuple[str, ...], *, what: str, within: Duration, undoes: bool
+    ) -> CommandResult:
+        """Run an allowed command for a member. ``undoes`` marks a command that reverts a fault.
+
+        Raises EnvironmentProblem if the command cannot be run or times out.
+        """
+        ...
+
+
+class LocalMemberAccess(MemberAccess, Protocol):
+    """Member access in an environment that started its members itself, so it can also connect to and restart them."""
+
+    async def connect(self, host: str, port: int) -> Streams:
+        """Open a TCP connection to a member's address, in whichever network it is. Raises OSError."""
+        ...
+
+    async def restart(self, member: str) -> None:
+        """Restart a member as a service manager would, without waiting for it to become ready."""
+        ...
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ActionContext:
+    """Everything that an action needs to apply one layer of a fault to one member.
+
+    ``state_dir`` is a directory for this layer alone. ``running`` returns the member's current processes.
+    """
+
+    spec: MemberSpec
+    notes: Path
+    running: Callable[[], tuple[MarkedProcess, ...]]
+    description: EnvironmentDescription
+    access: MemberAccess
+    frozen: bool = False
+
+
+class ActionHandler(Protocol[C_contra]):
+    """The implementation of one kind of action on a member.
+
+    Every method may be called twice, or after a call that was interrupted by a kill. Methods raise EnvironmentProblem.
+    """
+
+    async def validate(self, context: ActionContext, condition: C_contra) -> None:
+        """Raise EnvironmentProblem if the action is impossible or could not be verified. Called before any change."""
+        ...
+
+    async def do(self, context: ActionContext, condition: C_contra) -> None:
+        """Apply the action, and return once it is complete."""
+        ...
+
+    async def undo(self, context: ActionContext, condition: C_contra) -> None:
+        """Undo the action, even if it was only partly applied, and return once nothing of it remains."""
+        ...
+
+    async def measure(self, context: ActionContext, condition: C_contra, *, undone: bool) -> Mapping[Figure, float] | None:
+        """Return measurements of the action's current effect, or None if it has none.
+
+        ``undone`` means that the action was undone, so no effect is expected.
+        """
+        ...

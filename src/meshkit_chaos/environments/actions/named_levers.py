@@ -1,0 +1,92 @@
+"""User-defined actions: one command applies the action, another undoes it, and a check shows if it is in effect.
+
+A command's own result is not trusted; only the check counts. The check must fail beforehand, or it would prove nothing.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Mapping
+from typing import Final
+
+from meshkit_chaos.clock import SystemClock
+from meshkit_chaos.environments.actions.interface import ActionContext
+from meshkit_chaos.errors import EnvironmentProblem
+from meshkit_chaos.faults import NamedLever
+from meshkit_chaos.faults.measurement_names import Figure
+from meshkit_chaos.scenario.environment import NamedLeverDescription
+from meshkit_chaos.slo import CheckResult, CommandCheck, Duration
+
+_CHECK_TIMEOUT: Final = Duration(2 * 10**9)
+_FROZEN_CHECK_TIMEOUT: Final = Duration(250 * 10**6)
+"""Waiting longer for a frozen member would prolong its pause."""
+_POLL_INTERVAL_S: Final = 0.05
+
+
+class NamedLeverHandler:
+    """The action handler that runs the user-defined commands of a ``NamedLever``."""
+
+    async def validate(self, context: ActionContext, condition: NamedLever) -> None:
+        """Raise EnvironmentProblem if the lever's check already passes, because it could then not show any effect."""
+        lever = _get_lever(context, condition)
+        if (await _run_lever_check(context, lever)).ok:
+            raise EnvironmentProblem(
+                f"the check of the action {condition.name} already succeeds for {context.spec.name} before the action runs, so "
+                "the check cannot show that the action took effect",
+                hint="use a check that succeeds only while the action is in effect, or choose another target",
+            )
+
+    async def do(self, context: ActionContext, condition: NamedLever) -> None:
+        """Run the lever's command, unless its check shows that it is already in effect."""
+        lever = _get_lever(context, condition)
+        if not (await _run_lever_check(context, lever)).ok:
+            await _run_and_verify(context, condition, lever.do, undoes=False)
+
+    async def undo(self, context: ActionContext, condition: NamedLever) -> None:
+        """Run the lever's undo command, if it has one, even if no effect is visible yet."""
+        if argv := _get_lever(context, condition).undo:
+            await _run_and_verify(context, condition, argv, undoes=True)
+
+    async def measure(self, context: ActionContext, condition: NamedLever, *, undone: bool) -> Mapping[Figure, float] | None:
+        """Return an empty mapping if the lever's check passes, and None if it fails.
+
+        If the check of an active lever times out, the effect is reported as unobservable.
+        """
+        lever = _get_lever(context, condition)
+        if undone and not lever.undo:
+            return None  # a lever without an undo is meant to be permanent
+        uses_network = not isinstance(lever.check, CommandCheck)
+        within = min(lever.within, _FROZEN_CHECK_TIMEOUT if context.frozen and uses_network else _CHECK_TIMEOUT)
+        deadline = SystemClock().monotonic_ns() + within.ns
+        if (await context.access.check(context.spec.name, lever.check, within)).ok:
+            return {}
+        return {Figure.UNOBSERVABLE: 1.0} if not undone and SystemClock().monotonic_ns() >= deadline else None
+
+
+def _get_lever(context: ActionContext, condition: NamedLever) -> NamedLeverDescription:
+    """Return the definition of a named lever. Raises EnvironmentProblem if the environment has none by that name."""
+    lever = context.description.named_levers.get(condition.name)
+    if lever is None:
+        available = ", ".join(context.description.named_levers) or "none"
+        message = f"environment {context.description.name} has no custom action {condition.name!r}"
+        raise EnvironmentProblem(message, hint=f"available: {available}; define custom actions under `named_levers`")
+    return lever
+
+
+async def _run_lever_check(context: ActionContext, lever: NamedLeverDescription) -> CheckResult:
+    """Run the check that shows whether a named lever is in effect on the member."""
+    return await context.access.check(context.spec.name, lever.check, min(lever.within, _CHECK_TIMEOUT))
+
+
+async def _run_and_verify(context: ActionContext, condition: NamedLever, argv: tuple[str, ...], *, undoes: bool) -> None:
+    """Run a lever's do or undo command and wait until its check confirms the change, all within the lever's timeout."""
+    lever, clock = _get_lever(context, condition), SystemClock()
+    what = f"the {'undo of the ' if undoes else ''}action {condition.name} of {context.spec.name}"
+    deadline = clock.monotonic_ns() + lever.within.ns
+    result = await context.access.run_member_command(context.spec.name, argv, what=what, within=lever.within, undoes=undoes)
+    while (checked := await _run_lever_check(context, lever)).ok == undoes:
+        if result.status != 0 or clock.monotonic_ns() >= deadline:
+            still = "still succeeds" if undoes else "fails"
+            message = f"{what} exited with code {result.status}, and its check {still} ({checked.detail}); {result.tail}"
+            raise EnvironmentProblem(message)
+        await asyncio.sleep(_POLL_INTERVAL_S)

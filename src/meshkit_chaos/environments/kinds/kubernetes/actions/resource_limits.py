@@ -1,0 +1,248 @@
+"""Lowers a member's CPU or memory limit by resizing its pod in place.
+
+A resize has no duration and no owner, so the container's original resources are first noted in the Lease. The limit in effect
+is the one that the kubelet reports, not the one that was requested. Its impact is measured from the container's cgroup
+counters, or from an OOM kill.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import re
+from collections.abc import Mapping
+from decimal import Decimal
+from typing import Final
+
+import msgspec
+from msgspec import Struct, structs
+
+from meshkit_chaos.environments.kinds.kubernetes.actions.action_context import ActionContext, fail_after
+from meshkit_chaos.environments.kinds.kubernetes.actions.resource_usage_monitor import MeteredSpan, PodMeter, PodMeters
+from meshkit_chaos.environments.kinds.kubernetes.client.resources import POD_METRICS, PODS, KubeObject, dig
+from meshkit_chaos.environments.kinds.kubernetes.member_pods import MemberPod
+from meshkit_chaos.errors import EnvironmentProblem
+from meshkit_chaos.faults import CpuLimit, MemoryLimit, Reading
+from meshkit_chaos.faults.measurement_names import Figure
+
+_NOTE_PREFIX: Final = "limits-"
+_QUANTITY: Final = re.compile(r"(.*?)([numkMGTPE]|[KMGTPE]i)?")
+_FACTORS: Final = {
+    **{suffix: Decimal(1000) ** power for power, suffix in enumerate(("n", "u", "m", "", *"kMGTPE"), start=-3)},
+    **{f"{letter}i": Decimal(1024) ** power for power, letter in enumerate("KMGTPE", start=1)},
+}
+_STEP: Final = {"cpu": Decimal("0.001"), "memory": Decimal(2**16)}
+"""The smallest difference that counts: a thousandth of a CPU, and the largest page size."""
+Resources = dict[str, dict[str, str]]
+
+
+def parse_quantity(quantity: str) -> Decimal:
+    """Convert a Kubernetes quantity such as ``100m`` or ``64Mi`` to CPUs or bytes."""
+    found = _QUANTITY.fullmatch(quantity)
+    assert found is not None
+    return Decimal(found[1]) * _FACTORS[found[2] or ""]
+
+
+class _ResizeNote(Struct, frozen=True, kw_only=True):
+    """The undo note of a resized pod. ``layers`` maps each layer to its resource and limit."""
+
+    member: str
+    pod: str
+    uid: str
+    container: str
+    before: Resources
+    layers: dict[str, tuple[str, Decimal]] = {}
+
+
+def lower_resources(before: Resources, limits: Mapping[str, Decimal]) -> Resources:
+    """Return a container's requests and limits, lowered to the given limits.
+
+    A pod's QoS class must not change, so a request that equalled its limit still does, and a request below its limit stays
+    below.
+    """
+    after = {side: dict(amounts) for side, amounts in before.items()}
+    for resource, limit in limits.items():
+        request, old = parse_quantity(before["requests"][resource]), parse_quantity(before["limits"][resource])
+        if limit < old:
+            after["limits"][resource] = f"{limit:f}"
+            after["requests"][resource] = f"{limit if request == old else min(request, limit - _STEP[resource]):f}"
+    return after
+
+
+def explain_cannot_limit(container: KubeObject, resource: str) -> str:
+    """Return the reason why a container's CPU or memory limit cannot be lowered in place, or "" if it can."""
+    if dig(container, f"resources.limits.{resource}") is None:
+        return (
+            f"the container {container['name']} has no {resource} limit, and Kubernetes cannot remove a limit once it is added"
+        )
+    if {"resourceName": resource, "restartPolicy": "RestartContainer"} in container.get("resizePolicy", ()):
+        return f"the resizePolicy of the container {container['name']} restarts it when its {resource} changes"
+    return ""
+
+
+class PodLimits:
+    """Applies, measures and removes CPU and memory limits on pods. With several layers, the strictest applies."""
+
+    def __init__(self, scope: ActionContext) -> None:
+        self._scope = scope
+        self._locks = {member: asyncio.Lock() for member in ("", *scope.pods.members)}
+        self._meters = PodMeters(scope)
+        self._earlier_kills: dict[str, set[str]] = {}
+
+    async def impose(self, member: str, condition: CpuLimit | MemoryLimit, layer: str) -> None:
+        """Lower a member's CPU or memory limit as a named layer, and start measuring the effect."""
+        async with self._locks[member]:
+            pod = await self._scope.pods.require_pod(member)
+            resource = "cpu" if isinstance(condition, CpuLimit) else "memory"
+            if reason := explain_cannot_limit(pod.spec, resource):
+                raise EnvironmentProblem(reason)
+            before = {side: pod.spec["resources"][side] for side in ("requests", "limits")}
+            untouched = _ResizeNote(member=member, pod=pod.name, uid=pod.uid, container=pod.container, before=before)
+            known = next((one for one in await self._read_notes() if one.uid == pod.uid), untouched)
+            meter = await self._meters.start(member, pod)
+            limit = round(await self._compute_limit(pod, condition, meter) / _STEP[resource]) * _STEP[resource]
+            if limit >= parse_quantity(original := known.before["limits"][resource]):
+                raise EnvironmentProblem(
+                    f"{member} already has a {resource} limit of {original}, so a limit of {limit:f} would have no effect"
+                )
+            resized = structs.replace(known, layers={**known.layers, layer: (resource, limit)})
+            await self._write_note(resized)
+            await self._resize(resized)
+            self._reset_counters(member, pod.uid, resource)
+
+    async def lift(self, member: str = "", layer: str = "") -> None:
+        """Remove one limit layer from one member. An empty argument selects all members or all layers."""
+        async with self._locks[member]:
+            still_limited = False
+            for known in await self._read_notes():
+                if member in {"", known.member}:
+                    remaining = structs.replace(
+                        known, layers={name: one for name, one in known.layers.items() if layer not in {"", name}}
+                    )
+                    await self._resize(remaining)
+                    await self._write_note(remaining)
+                    if remaining.layers and layer in known.layers:
+                        self._reset_counters(known.member, known.uid, known.layers[layer][0])
+                    still_limited |= bool(remaining.layers)
+            if not still_limited:
+                await self._meters.stop(member)
+
+    async def close(self) -> None:
+        await self._meters.stop_polling()
+
+    def _reset_counters(self, member: str, uid: str, resource: str) -> None:
+        """Restart the measurement of a resource, because hits under the previous limit prove nothing about the new one."""
+        self._meters.meter_for(member, uid).spans[resource] = MeteredSpan()
+        if resource == "memory" and (pod := self._scope.pods.last.get(member)) is not None:
+            self._earlier_kills[uid] = _oom_kills(pod)
+
+    async def read_limits(self, pods: Mapping[str, MemberPod]) -> dict[str, dict[str, Reading]]:
+        """Return the measurements of the active limits, by member and layer.
+
+        A pod that was replaced is left out, because it has its template's limits again.
+        """
+        notes = {one.uid: one for one in await self._read_notes()}
+        return {
+            member: {layer: self._read_limit(member, pod, resource) for layer, (resource, _) in notes[pod.uid].layers.items()}
+            for member, pod in pods.items()
+            if pod.uid in notes
+        }
+
+    def _read_limit(self, member: str, pod: MemberPod, resource: str) -> Reading:
+        """Return a pod's current limit for one resource, and how often the container has reached it."""
+        meter, limit = self._meters.meter_for(member, pod.uid), float(_current_limit(pod, resource))
+        span, container = meter.spans.get(resource, MeteredSpan()), pod.container_id
+        hits, seconds, used = 0, 0.0, 0.0
+        if span.first is not None and span.last is not None:
+            hits, seconds = span.last.hits_since(span.first, container, resource), span.last.at - span.first.at
+            used = max(0, span.last.cpu_seconds(container) - span.first.cpu_seconds(container))
+        if resource == "memory":
+            kills = _oom_kills(pod)
+            hits += len(kills - self._earlier_kills.get(pod.uid, kills))
+            figures = {Figure.BYTES_LIMIT: limit, Figure.LIMIT_HITS: hits}
+        else:
+            figures = {
+                Figure.CPU_SHARE_LIMIT: limit,
+                Figure.CPU_SHARE: seconds and used / seconds,
+                Figure.SECONDS: seconds,
+                Figure.THROTTLED_PERIODS: hits,
+            }
+        problem = meter.problem or ("" if seconds else "the helper pod delivered too few samples; hold the fault longer")
+        return Reading.of(
+            lever="limit-cpu" if resource == "cpu" else "limit-memory",
+            figures={**figures, Figure.PROCESSES_OUTSIDE: 0},
+            unmeasured="" if hits else problem,
+        )
+
+    async def _compute_limit(self, pod: MemberPod, condition: CpuLimit | MemoryLimit, meter: PodMeter) -> Decimal:
+        """Return the limit that a fault requests, in CPUs or bytes."""
+        if isinstance(condition, CpuLimit):
+            return Decimal(condition.share)
+        return await self._memory_in_use(pod, meter) * Decimal(1 + condition.growth) + condition.more
+
+    async def _memory_in_use(self, pod: MemberPod, meter: PodMeter) -> Decimal:
+        """Return a container's memory use in bytes, from the helper pod or else from metrics-server."""
+        if meter.latest is not None and not meter.problem and (in_use := meter.latest.working_set(pod.container_id)) > 0:
+            return Decimal(in_use)
+        measured = await self._scope.api.find(POD_METRICS.path(self._scope.namespace, pod.name))
+        for usage in dig(measured, "containers", ()):
+            if usage["name"] == pod.container:
+                return parse_quantity(usage["usage"]["memory"])
+        raise EnvironmentProblem(
+            f"metrics-server has not measured pod {pod.name} yet; make the steady state a minute long", hint=meter.problem
+        )
+
+    async def _read_notes(self) -> list[_ResizeNote]:
+        """Return the undo notes of all resized pods from the Lease."""
+        notes = await self._scope.lease.notes()
+        try:
+            return [msgspec.json.decode(text, type=_ResizeNote) for key, text in notes.items() if key.startswith(_NOTE_PREFIX)]
+        except msgspec.MsgspecError as error:
+            hint = "restore the limits of the pods by hand, then delete the Lease"
+            raise EnvironmentProblem(
+                f"the original limits that are stored in the Lease cannot be read: {error}", hint=hint
+            ) from None
+
+    async def _write_note(self, resized: _ResizeNote) -> None:
+        """Store a resized pod's undo note in the Lease, or remove the note if no layer is left."""
+        await self._scope.lease.renew(
+            {_NOTE_PREFIX + resized.uid: msgspec.json.encode(resized).decode() if resized.layers else ""}
+        )
+
+    async def _resize(self, resized: _ResizeNote) -> None:
+        """Resize a pod to the strictest of its layers, and wait until the kubelet has applied the change."""
+        api, pods = self._scope.api, PODS.path(self._scope.namespace)
+        path = PODS.path(self._scope.namespace, resized.pod)
+        if dig(await api.find(path), "metadata.uid") != resized.uid:
+            return
+        resources = lower_resources(
+            resized.before, dict(sorted(resized.layers.values(), reverse=True))
+        )  # the smallest comes last and wins
+        await api.patch(f"{path}/resize", {"spec": {"containers": [{"name": resized.container, "resources": resources}]}})
+        messages: list[str] = []
+
+        def is_resized(obj: KubeObject | None) -> bool:
+            """Return whether the pod reports the requested limits, or is no longer running."""
+            if obj is None or not (pod := MemberPod(obj, resized.container)).running or pod.uid != resized.uid:
+                return True
+            messages[:] = [one.get("message", "") for one in dig(obj, "status.conditions", ()) if "Resize" in one["type"]]
+            return all(
+                _current_limit(pod, name) == parse_quantity(limit)
+                for name, limit in resources["limits"].items()
+                if name in _STEP
+            )
+
+        async with fail_after(
+            self._scope.action_timeout, f"the kubelet did not resize pod {resized.pod}", lambda: "; ".join(messages)
+        ):
+            await api.wait_for_object(pods, resized.pod, is_resized)
+
+
+def _current_limit(pod: MemberPod, resource: str) -> Decimal:
+    """Return the limit that the kubelet reports for a resource of the member's container, or 0 if there is none."""
+    return parse_quantity(dig(pod.status, f"resources.limits.{resource}", "0"))
+
+
+def _oom_kills(pod: MemberPod) -> set[str]:
+    """Return the ids of the member's current and previous container, if they were OOM-killed."""
+    terminations = (dig(pod.status, f"{state}.terminated", {}) for state in ("state", "lastState"))
+    return {end.get("containerID", "") for end in terminations if end.get("reason") == "OOMKilled"}

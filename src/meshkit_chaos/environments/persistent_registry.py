@@ -1,0 +1,48 @@
+"""The registry of persistent environments: one directory each, below the user's state directory."""
+
+from __future__ import annotations
+
+import os
+import re
+from pathlib import Path
+from typing import Final
+
+from meshkit_chaos.environments.state_directory import OPEN_RUN, QUARANTINE, STATE
+from meshkit_chaos.errors import UsageError
+
+_ID: Final = re.compile(r"[a-z0-9][a-z0-9-]{0,63}")
+
+
+def state_root() -> Path:
+    """Return the directory that holds all persistent environments.
+
+    This is ``$XDG_STATE_HOME/meshkit-chaos/environments``. ``MESHKIT_CHAOS_STATE`` overrides the part before ``environments``.
+    """
+    override = os.environ.get("MESHKIT_CHAOS_STATE")
+    if override:
+        return Path(override) / "environments"
+    import platformdirs  # noqa: PLC0415  # most commands do not need it
+
+    return Path(platformdirs.user_state_dir("meshkit-chaos")) / "environments"
+
+
+def environment_folder(environment_id: str) -> Path:
+    """Return the state directory of a persistent environment. Raises UsageError if the id is malformed."""
+    if not _ID.fullmatch(environment_id):
+        raise UsageError(
+            f"{environment_id!r} is not a valid environment id",
+            hint="use lower-case letters, digits and hyphens, such as etcd-lab",
+        )
+    return state_root() / environment_id
+
+
+def list_environment_ids() -> tuple[str, ...]:
+    """Return the ids of all environments with saved state. A directory that has only a lock file is skipped."""
+    root = state_root()
+    if not root.is_dir():
+        return ()
+    return tuple(sorted(entry.name for entry in root.iterdir() if _ID.fullmatch(entry.name) and _has_state_files(entry)))
+
+
+def _has_state_files(folder: Path) -> bool:
+    return any((folder / name).exists() for name in (STATE, QUARANTINE, OPEN_RUN))

@@ -1,0 +1,321 @@
+"""The run targets that deploy or simulate an environment for each run, and the wiring that all run targets share."""
+
+from __future__ import annotations
+
+import asyncio
+import hashlib
+import os
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, field, replace
+from functools import partial
+from pathlib import Path
+from typing import Final, NotRequired, Protocol, TypedDict, Unpack
+
+from meshkit_chaos.campaign.scenario_loop import RunRequest as RunOf
+from meshkit_chaos.clock import Clock, SystemClock
+from meshkit_chaos.environments.command_allowlist import (
+    NO_COMMANDS,
+    Allowlist,
+    CommandUse,
+    build_allowlist,
+    environment_commands,
+    reject_commands,
+    scenario_commands,
+)
+from meshkit_chaos.environments.kinds.driver import (
+    EnvironmentRequest,
+    load_driver,
+    require_complete_plugin,
+    require_supported_faults,
+)
+from meshkit_chaos.environments.member_logs import LOGS
+from meshkit_chaos.environments.protocol import Environment, asked_from
+from meshkit_chaos.environments.secrets import NULL_REDACTOR, Redactor, Secrets
+from meshkit_chaos.environments.template_values import platform_name, with_variables
+from meshkit_chaos.environments.virtual_time import VirtualClock, VirtualTimeLoop, run_in_virtual_time
+from meshkit_chaos.errors import CannotRun
+from meshkit_chaos.execution.external_metrics import build_grafana_annotator, build_metrics_connection
+from meshkit_chaos.execution.reports import preload_report_template
+from meshkit_chaos.journal.store import Reader
+from meshkit_chaos.measure.grafana_annotations import Annotator
+from meshkit_chaos.measure.machine_load import LocalMachine, MachineSource
+from meshkit_chaos.measure.sampler import Sampler
+from meshkit_chaos.network.http_clients import require_usable_certificates
+from meshkit_chaos.plan import Capabilities, Plan, capabilities_of
+from meshkit_chaos.run.engine import CollectLogs
+from meshkit_chaos.run.runner import RunRequest, run_once
+from meshkit_chaos.run.runner_process import run_in_process
+from meshkit_chaos.run.watchdog import FollowUpCommand
+from meshkit_chaos.scenario.environment import EnvironmentDescription
+from meshkit_chaos.scenario.model import Scenario
+from meshkit_chaos.slo import Duration
+
+_DEFAULT_SCRAPE_TIMEOUT = Duration(200 * 10**6)
+
+
+class RunTarget(Protocol):
+    """An environment in which a campaign can run. The campaign calls ``execute`` for each run."""
+
+    @property
+    def description(self) -> EnvironmentDescription: ...
+    @property
+    def capabilities(self) -> Capabilities:
+        """The members, actions and other features that the environment offers to scenarios."""
+        ...
+
+    @property
+    def redactor(self) -> Redactor:
+        """The redactor that hides the environment's secrets in output."""
+        ...
+
+    def authorize_commands(self, scenarios: Sequence[Scenario], *, allow: bool) -> None:
+        """Authorise the commands of the environment and the scenarios.
+
+        Raises CannotRun if there are any and ``allow`` is false.
+        """
+        ...
+
+    def execute(self, plan: Plan, run: RunOf) -> None:
+        """Execute one run of the plan, and record it in the run's directory."""
+        ...
+
+    def close(self) -> None:
+        """Release everything that the target holds between runs."""
+        ...
+
+
+@dataclass(slots=True, kw_only=True)
+class RunObservers:
+    """The callbacks that follow a run: readers of its journal entries, and a handler for a second interrupt signal."""
+
+    readers: tuple[Reader, ...] = ()
+    on_second_signal: Callable[[], None] = field(default=lambda: None)
+
+    def run_in_process(self, work: Callable[[], None], run: RunOf) -> None:
+        """Call ``work`` in a child process to execute a run on real members, and pass its journal entries to the readers."""
+        run_in_process(
+            work, run.folder, readers=self.readers, on_second_signal=self.on_second_signal, meanwhile=preload_report_template
+        )
+
+
+def compute_environment_class(description: EnvironmentDescription) -> str:
+    """Return the class name plus a digest of the kind, member count and platform. Runs of one class are comparable."""
+    facts = f"{description.kind}/{len(description.members)}/{platform_name()}"
+    return f"{description.class_name}-{hashlib.sha256(facts.encode()).hexdigest()[:8]}"
+
+
+MACHINE_VARIABLE: Final = "MESHKIT_CHAOS_MACHINE"
+
+
+def build_machine_monitor(environment: Environment, description: EnvironmentDescription) -> MachineSource | None:
+    """Return the source of this machine's load measurements, or None if the members are not known to run here.
+
+    Also return None if MESHKIT_CHAOS_MACHINE is "ignored". Without that setting, every run on a permanently busy machine would
+    be inconclusive.
+    """
+    if os.environ.get(MACHINE_VARIABLE) == "ignored":
+        return None
+    driver = load_driver(description)
+    return LocalMachine(driver.build_pid_finder(environment)) if driver.has_local_members(description) else None
+
+
+def build_sampler(
+    plan: Plan,
+    environment: Environment,
+    clock: Clock,
+    annotator: Annotator | None = None,
+    *,
+    machine: MachineSource | None = None,
+) -> Sampler:
+    """Build the sampler that measures the plan's indicators in the environment."""
+    metrics = plan.environment.metrics
+    return Sampler(
+        indicators=plan.scenario.indicators,
+        members=plan.capabilities.members,
+        targets=environment.scrape_targets(),
+        every=plan.round_every,
+        timeout=metrics.timeout if metrics else _DEFAULT_SCRAPE_TIMEOUT,
+        check=environment.check,
+        check_from=partial(asked_from, environment),
+        clock=clock,
+        client=environment.client() if load_driver(plan.environment).needs_environment_client(plan.environment) else None,
+        tls=(plan.environment.tls, Path(plan.environment.path).parent),
+        external=build_metrics_connection(plan.environment, environment, clock),
+        annotator=annotator,
+        machine=machine,
+    )
+
+
+def build_run_order(
+    plan: Plan, environment: Environment, clock: Clock, run: RunOf, **target_fields: Unpack[TargetOrderFields]
+) -> RunRequest:
+    """Build the complete input for one run from the settings that all run targets share and the target's own fields."""
+    require_complete_plugin(environment, plan.environment.kind)
+    annotator = build_grafana_annotator(plan.environment, environment, clock)
+    machine = build_machine_monitor(environment, plan.environment)
+    return RunRequest(
+        run=run.run,
+        plan=plan,
+        folder=run.folder,
+        environment=environment,
+        environment_class=compute_environment_class(plan.environment),
+        subject=run.subject,
+        repeat=run.repeat,
+        make_sampler=lambda: build_sampler(plan, environment, clock, annotator, machine=machine),
+        readers=(annotator.read,) if annotator is not None else (),
+        watched=load_driver(plan.environment).watched,
+        **target_fields,
+    )
+
+
+class TargetOrderFields(TypedDict):
+    """The fields of a run's input that differ between run targets."""
+
+    deployed: bool
+    environment_id: str
+    environment_folder: str
+    collect_logs: NotRequired[CollectLogs]
+    redactor: NotRequired[Redactor]
+    leases: NotRequired[tuple[int, ...]]
+    follow_up: NotRequired[FollowUpCommand]
+
+
+class DeployedRunTarget:
+    """A run target that deploys a new environment for each run and removes it afterwards.
+
+    ``deploy_error`` is the reason why nothing can be deployed. Each run is then recorded with that reason and not started.
+    """
+
+    def __init__(
+        self,
+        description: EnvironmentDescription,
+        variables: dict[str, str],
+        observers: RunObservers,
+        *,
+        deploy_error: CannotRun | None = None,
+    ) -> None:
+        self.description = with_variables(description, variables)  # reject an invalid --var before anything starts
+        self.capabilities = capabilities_of(description)
+        self._variables = variables
+        self._observers = observers
+        self._deploy_error = deploy_error
+        self._support_checked = False
+        self._allowed_commands: Allowlist = NO_COMMANDS
+        require_usable_certificates(description.tls, Path(description.path).parent)
+        secrets = Secrets.from_description(description)
+        secrets.require_all()
+        self.redactor = secrets.redactor
+
+    def authorize_commands(self, scenarios: Sequence[Scenario], *, allow: bool) -> None:
+        """Authorise the commands of the environment and the scenarios.
+
+        Raises CannotRun if there are any and ``allow`` is false.
+        """
+        self._allowed_commands = grant_commands(
+            (*environment_commands(self.description, used_by=scenarios), *scenario_commands(scenarios)), allow=allow
+        )
+
+    def execute(self, plan: Plan, run: RunOf) -> None:
+        """Check that this machine supports the environment and the plan, and execute one run in a child process."""
+        if self._deploy_error is not None:
+            raise self._deploy_error
+        driver = load_driver(self.description)
+        if not self._support_checked:
+            driver.require_deployable(self.description)
+            self._support_checked = True
+        require_supported_faults(plan)
+        self._observers.run_in_process(partial(self._deploy_and_run, plan, run), run)
+
+    def _deploy_and_run(self, plan: Plan, run: RunOf) -> None:
+        """Deploy the environment, execute one run on it, and tear it down."""
+        driver, clock = load_driver(self.description), SystemClock()
+        request = _build_environment_request(
+            self.description, run, variables=self._variables, allowed_commands=self._allowed_commands
+        )
+        environment = driver.prepare_deployment(replace(request, plan=plan))
+        order = build_run_order(
+            plan,
+            environment,
+            clock,
+            run,
+            deployed=True,
+            environment_id=self.description.name,
+            environment_folder="environment",
+            collect_logs=lambda: driver.collect_logs(environment, run.folder / LOGS),
+            redactor=self.redactor,
+        )
+        asyncio.run(run_and_close(order, clock))
+
+    def close(self) -> None:
+        """Do nothing, because no resources are held between runs."""
+
+
+def _build_environment_request(
+    description: EnvironmentDescription, run: RunOf, *, variables: dict[str, str], allowed_commands: Allowlist
+) -> EnvironmentRequest:
+    """Return the request for an environment that exists only for one run."""
+    return EnvironmentRequest(
+        description=description,
+        folder=run.folder / "environment",
+        id=description.name,
+        marker=run.run,
+        variables=variables,
+        may_run=allowed_commands,
+    )
+
+
+async def run_and_close(order: RunRequest, clock: Clock) -> None:
+    """Execute one run, and close its environment even if the run fails."""
+    try:
+        await run_once(order, clock)
+    finally:
+        await order.environment.close()
+
+
+class SimulatedRunTarget:
+    """A run target that simulates the environment in virtual time, inside this process."""
+
+    def __init__(self, description: EnvironmentDescription, variables: dict[str, str], observers: RunObservers) -> None:
+        self.description = with_variables(description, variables)
+        self.capabilities = capabilities_of(description)
+        self._variables = variables
+        self._observers = observers
+        self.redactor = NULL_REDACTOR  # a simulated environment has no secrets
+
+    def authorize_commands(self, scenarios: Sequence[Scenario], *, allow: bool) -> None:
+        """Raise CannotRun if a scenario uses commands. A simulation runs none, so a probe that needs one would always fail."""
+        del allow
+        if uses := scenario_commands(scenarios):
+            raise CannotRun(
+                f"a simulated environment cannot run commands, such as {uses[0]}", hint="choose a real environment with --env"
+            )
+
+    def execute(self, plan: Plan, run: RunOf) -> None:
+        """Execute one run against a new simulated environment, in virtual time."""
+        loop = VirtualTimeLoop()
+        clock = VirtualClock(loop)
+        request = _build_environment_request(self.description, run, variables=self._variables, allowed_commands=NO_COMMANDS)
+        environment = load_driver(self.description).create_simulation(request, clock)
+        order = build_run_order(
+            plan,
+            environment,
+            clock,
+            run,
+            deployed=True,
+            environment_id=self.description.name,
+            environment_folder="environment",
+        )
+        run_in_virtual_time(loop, run_and_close(replace(order, readers=self._observers.readers), clock))
+
+    def close(self) -> None:
+        """Do nothing, because no resources are held between runs."""
+
+
+def grant_commands(uses: tuple[CommandUse, ...], *, allow: bool) -> Allowlist:
+    """Return permission to run exactly these commands.
+
+    Raises CannotRun, listing them, if there are any and ``allow`` is false.
+    """
+    if not allow:
+        reject_commands(uses)
+    return build_allowlist(uses)

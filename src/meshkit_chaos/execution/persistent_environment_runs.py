@@ -1,0 +1,247 @@
+"""Run scenarios on an environment that is already up, and register environments that are managed elsewhere.
+
+Only one invocation holds the environment at a time. A dirty environment is rejected, and each run's faults are rolled back.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import os
+import time
+from collections.abc import Callable, Sequence
+from pathlib import Path
+from typing import TypeVar
+
+from meshkit_chaos.campaign.scenario_loop import RunRequest
+from meshkit_chaos.clock import SystemClock, ulid
+from meshkit_chaos.environments import state_directory as env_state
+from meshkit_chaos.environments.command_allowlist import NO_COMMANDS, Allowlist, environment_commands, scenario_commands
+from meshkit_chaos.environments.kinds.driver import (
+    EnvironmentRequest,
+    StandingEnvironment,
+    load_driver,
+    require_supported_faults,
+)
+from meshkit_chaos.environments.loader import open_environment
+from meshkit_chaos.environments.persistent_registry import environment_folder
+from meshkit_chaos.environments.protocol import MustBeClaimed
+from meshkit_chaos.environments.state_directory import EnvironmentState, OpenRun, Quarantine
+from meshkit_chaos.errors import CannotRun, ChaosError, EnvironmentBusy, EnvironmentDirty, JournalDamaged, JournalUnwritable
+from meshkit_chaos.execution.environment_per_run import RunObservers, build_run_order, grant_commands
+from meshkit_chaos.logs import logger
+from meshkit_chaos.network.http_clients import require_usable_certificates
+from meshkit_chaos.plan import Plan
+from meshkit_chaos.run.recovery import describe_leftovers, is_cleaned_up, mark_recovered, read_events, touched_nothing
+from meshkit_chaos.run.runner import run_once
+from meshkit_chaos.run.watchdog import NO_FOLLOW_UP, FollowUpCommand
+from meshkit_chaos.scenario.environment import EnvironmentDescription
+from meshkit_chaos.scenario.kinds.registry import is_deployed
+from meshkit_chaos.scenario.model import Scenario
+from meshkit_chaos.slo import Duration
+
+T = TypeVar("T")
+
+
+class PersistentRunTarget:
+    """A run target that is already up and outlives the run. Faults are rolled back, and nothing is torn down."""
+
+    def __init__(self, environment_id: str, observers: RunObservers, *, wait: Duration) -> None:
+        """Lock the running environment, waiting up to ``wait`` for it. Raises EnvironmentDirty if it needs recovery."""
+        self._id = environment_id
+        self._folder = environment_folder(environment_id)
+        self._observers = observers
+        self._wait = wait
+        self._allowed_commands: Allowlist = NO_COMMANDS
+        self._watchdog_cleanup = NO_FOLLOW_UP
+        self._lease = _lock_environment(self._folder, wait)  # lock first, or another process could stop or redeploy it
+        try:
+            environment = self._load_environment()
+            _require_clean(self._folder, environment_id)
+        except ChaosError:
+            self.close()
+            raise
+        self.description = environment.state.description
+        self.capabilities = environment.capabilities()
+        self.redactor = environment.secrets.redactor
+
+    def _load_environment(self) -> StandingEnvironment:
+        """Load and validate the environment's current state, leaving no connection open.
+
+        Raises CannotRun or EnvironmentProblem if the environment is not usable.
+        """
+        environment = open_environment(self._folder)
+        if environment is None:
+            raise CannotRun(f"environment {self._id} is not up", hint=f"`meshkit-chaos env up FILE --name {self._id}`")
+        asyncio.run(environment.close())
+        if not environment.same_boot:
+            raise CannotRun(
+                f"environment {self._id} was started before the machine rebooted",
+                hint="remove it with `meshkit-chaos env down`",
+            )
+        environment.secrets.require_all()
+        require_usable_certificates(environment.state.description.tls, Path(environment.state.description.path).parent)
+        return environment
+
+    def authorize_commands(self, scenarios: Sequence[Scenario], *, allow: bool) -> None:
+        """Allow the scenarios' commands, or raise CannotRun. The environment's own were allowed when it was registered."""
+        self._allowed_commands = grant_commands(scenario_commands(scenarios), allow=allow)
+
+    def execute(self, plan: Plan, run: RunRequest) -> None:
+        """Execute one run in a child process. Raises EnvironmentDirty if the environment needs recovery."""
+        _require_clean(self._folder, self._id)
+        self._observers.run_in_process(lambda: self._claim_and_run(plan, run), run)
+
+    def _claim_and_run(self, plan: Plan, run: RunRequest) -> None:
+        """Claim the environment for the plan, or check that this machine supports the plan, and then execute the run."""
+        environment = open_environment(self._folder)
+        assert environment is not None
+        with asyncio.Runner() as runner:
+            try:
+                if isinstance(environment, MustBeClaimed):
+                    retry_while_busy(lambda: runner.run(environment.claim(plan)), self._wait, interval_s=1)
+                else:
+                    require_supported_faults(plan)
+                self._execute_run(runner, environment, plan, run)
+            finally:
+                runner.run(environment.close())
+
+    def _execute_run(self, runner: asyncio.Runner, environment: StandingEnvironment, plan: Plan, run: RunRequest) -> None:
+        """Mark the environment as having an open run, execute the run, and record whether it left the environment clean."""
+        clock = SystemClock()
+        environment.allow(self._allowed_commands)
+        marker = OpenRun(run=str(run.folder.absolute()), id=run.run)
+        env_state.save_open_run(self._folder, marker)
+        order = build_run_order(
+            plan,
+            environment,
+            clock,
+            run,
+            deployed=False,
+            environment_id=self._id,
+            environment_folder=str(self._folder),
+            redactor=self.redactor,
+            leases=(self._lease,),
+            follow_up=self._watchdog_cleanup,
+        )
+        try:
+            runner.run(run_once(order, clock))
+        except (JournalUnwritable, CannotRun):  # the run never started, so there is nothing to roll back
+            mark_recovered(self._folder)
+            raise
+        except BaseException:
+            self._finish_run(run.folder, marker)
+            raise
+        self._finish_run(run.folder, marker)
+
+    def _finish_run(self, run_dir: Path, marker: OpenRun) -> None:
+        """Clear the open-run marker if the run's journal shows a complete rollback. Otherwise mark the environment dirty."""
+        try:
+            record = read_events(run_dir)
+        except JournalDamaged as error:
+            self._mark_dirty(marker, (error.message,))
+            return
+        if is_cleaned_up(record):
+            env_state.clear_open_run(self._folder)
+            return
+        self._mark_dirty(marker, describe_leftovers(record))
+
+    def _mark_dirty(self, marker: OpenRun, differences: tuple[str, ...]) -> None:
+        """Mark the environment as dirty. If that cannot be written, the open-run marker still blocks the next run."""
+        with contextlib.suppress(OSError):
+            env_state.save_quarantine(self._folder, Quarantine(run=marker.run, id=marker.id, differences=differences))
+
+    def set_lease_release_command(self, command: FollowUpCommand) -> None:
+        """Set the command with which the watchdog releases the shared lease if this process has died."""
+        self._watchdog_cleanup = command.unless_this_process_lives()
+
+    def left(self) -> str:
+        """Describe why the environment is dirty, or return an empty string if it is clean."""
+        quarantine = env_state.load_quarantine(self._folder)
+        if quarantine is not None:
+            return "; ".join(quarantine.differences)
+        return "a run on it was never rolled back" if env_state.load_open_run(self._folder) is not None else ""
+
+    def close(self) -> None:
+        """Release the lock on the environment."""
+        os.close(self._lease)
+
+
+def attach_environment(
+    description: EnvironmentDescription,
+    variables: dict[str, str],
+    *,
+    environment_id: str,
+    allow_commands: bool,
+    wait: Duration,
+    allow_dirty: bool = False,
+) -> EnvironmentState:
+    """Register a system that is already running, so that a later process can roll back its faults. No member is changed.
+
+    Raises CannotRun if its commands are not allowed. The same file with the same values need not be allowed again. Raises
+    EnvironmentDirty if the environment is dirty, unless ``allow_dirty`` is set, in which case its rollback state is kept.
+    """
+    folder = environment_folder(environment_id)
+    lock_fd = _lock_environment(folder, wait)
+    try:
+        if not allow_dirty:
+            _require_clean(folder, environment_id)
+        known = env_state.load_owned_state(folder)
+        if known is not None and is_deployed(known.description):
+            hint = (
+                f"give the attached environment another name, or stop the deployed one: meshkit-chaos env down {environment_id}"
+            )
+            raise CannotRun(f"{environment_id} is the id of an environment that was deployed here", hint=hint)
+        uses = environment_commands(description)
+        was_allowed = known is not None and known.description.digest == description.digest
+        request = EnvironmentRequest(
+            description=description,
+            folder=folder,
+            id=environment_id,
+            marker=known.marker if known is not None else ulid(SystemClock()),
+            variables=variables,
+            may_run=grant_commands(uses, allow=allow_commands or was_allowed),
+        )
+        return load_driver(description).register(request)
+    finally:
+        os.close(lock_fd)
+
+
+def _lock_environment(folder: Path, wait: Duration) -> int:
+    """Lock an environment's state directory, waiting up to ``wait``, and return the lock's file descriptor."""
+    return retry_while_busy(lambda: env_state.take_lease(folder, holder="another run of this user"), wait)
+
+
+def retry_while_busy(operation: Callable[[], T], wait: Duration, *, interval_s: float = 0.2) -> T:
+    """Return the result of ``operation``, retrying on EnvironmentBusy. The error is raised once ``wait`` has passed."""
+    clock = SystemClock()
+    deadline = clock.monotonic_ns() + wait.ns
+    warned = False
+    while True:
+        try:
+            return operation()
+        except EnvironmentBusy as error:
+            if clock.monotonic_ns() >= deadline:
+                raise
+            if not warned:
+                logger.warning(f"{error.message}; waiting for up to {wait}")
+            warned = True
+            time.sleep(interval_s)
+
+
+def _require_clean(folder: Path, environment_id: str) -> None:
+    """Raise EnvironmentDirty if the environment is dirty, or if a crashed run changed it and was not rolled back.
+
+    The caller must hold the environment's lock, so that no runner or watchdog is working on it.
+    """
+    quarantine = env_state.load_quarantine(folder)
+    hint = f"meshkit-chaos recover {environment_id}"
+    if quarantine is not None:
+        raise EnvironmentDirty(f"environment {environment_id} is dirty: {'; '.join(quarantine.differences)}", hint=hint)
+    unfinished = env_state.load_open_run(folder)
+    if unfinished is not None and touched_nothing(Path(unfinished.run)):
+        env_state.clear_open_run(folder)
+    elif unfinished is not None:
+        raise EnvironmentDirty(
+            f"a run on environment {environment_id} crashed and was never rolled back: {unfinished.run}", hint=hint
+        )

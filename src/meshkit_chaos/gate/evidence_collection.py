@@ -1,0 +1,504 @@
+"""Collection of all the evidence for one gate decision from the history, in a few queries.
+
+The result is a plain value, so the decision itself needs no access to the history.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping, Sequence
+from itertools import product
+from typing import Final
+
+from msgspec import Struct, structs
+
+from meshkit_chaos.gate.failed_night_counts import first_night_start
+from meshkit_chaos.gate.indirect_failures import AttributedFailure, find_attributed_failures, results_under_id
+from meshkit_chaos.gate.intermittent_failure_fixes import DEFAULT_FAILURE_LIMIT, results_with_offsets
+from meshkit_chaos.gate.nightly_schedule import last_due_time, missing_clusters
+from meshkit_chaos.gate.overrides import is_glob
+from meshkit_chaos.gate.policy import Policy, Requirement
+from meshkit_chaos.gate.release_candidate import MIN_HASH_LENGTH, Subject
+from meshkit_chaos.gate.scenario_files import DefinedScenario, ScenarioFiles
+from meshkit_chaos.gate.scenario_label_changes import LaterLabels, no_later_labels, relabelled_failures
+from meshkit_chaos.gate.scenario_selection import counts_as_exercise, explicit_scenarios, is_simulated_result, select_scenarios
+from meshkit_chaos.gate.scenario_strictness import RelaxedScenario
+from meshkit_chaos.history.data_model import HistoryReader, PastInvocation, PastScenario, ResultQuery
+from meshkit_chaos.history.results_by_cluster import cluster_of, restrict_to_cluster
+from meshkit_chaos.history.scenario_renames import related_ids
+from meshkit_chaos.judge.verdict import VerdictName
+from meshkit_chaos.scenario.name_comparison import have_common_name
+from meshkit_chaos.slo import Duration
+
+LOOKBACK: Final = Duration.parse("14d")
+"""How far back invocations, and results matched by digest, are searched, unless a ``fresh`` setting is longer."""
+MAX_DIGEST_RESULTS: Final = 30
+"""The number of newest results per scenario that are searched for a digest. A commit's results have no limit."""
+MAX_FAILURES: Final = 10
+"""The number of failures read per scenario, however old, so that newer builds cannot hide one."""
+TRAIL_LENGTH: Final = 20
+_FULL_HASH_LENGTH: Final = 40
+MAX_EARLIER_RESULTS: Final = 5
+"""The number of earlier results that show a scenario's usual definition if no protected branch has run it."""
+MAX_BASELINE_RESULTS: Final = 200
+MAX_CLUSTER_BASELINE_RESULTS: Final = 30
+MAX_EXERCISE_RESULTS: Final = 30
+"""The number of results searched for a module's last test with a fault in the policy's environment class."""
+
+
+class SelectedScenarios(Struct, frozen=True, kw_only=True):
+    """A requirement and the ids of the scenarios that it selects."""
+
+    requirement: Requirement
+    scenarios: tuple[str, ...]
+
+
+class Evidence(Struct, frozen=True, kw_only=True):
+    """Everything from the history that one gate decision needs. Mappings are by scenario unless noted.
+
+    ``asked``: the scenarios that each requirement selects. ``tested``: the build's results, newest first. ``vanished``: the
+    build's invocations that announced a scenario but have no result for it. ``set_aside``: the build's results that were marked
+    as invalid. ``simulated``: the build's invocations with simulated members. ``against``: further failures that count against
+    the build.
+
+    ``trail``: the newest results of any build, for scenarios that may block. It affects no outcome, and only shows when a
+    problem began. ``baseline``: the candidates for a comparison, newest first. ``nights``: recent nightly results of scenarios
+    with a limit on failures. ``seen_failing``: the scenarios that have failed at least once. ``names``: the other ids of
+    renamed scenarios.
+
+    ``exercised``: by module, when it was last tested with a fault, or None if never. ``nightly_expected``, ``nightly_came`` and
+    ``nightly_silent``: when the nightly run was due, whether it reported, and which clusters did not.
+
+    ``eased``: the scenarios that are less strict in the build than on the protected branch. ``unread``: the scenarios whose
+    strictness is unknown because their record cannot be read. ``not_there``: the scenarios that are not required because
+    ``belongs``, the build's protected branch, lacks them. ``ways``: the remedy for a required scenario that the branch may lack
+    too.
+    """
+
+    asked: tuple[SelectedScenarios, ...]
+    tested: dict[str, tuple[PastScenario, ...]]
+    vanished: dict[str, tuple[PastInvocation, ...]]
+    trail: dict[str, tuple[PastScenario, ...]]
+    baseline: dict[str, tuple[PastScenario, ...]]
+    exercised: dict[str, int | None]
+    nightly_expected: int | None
+    nightly_came: bool
+    nightly_silent: tuple[str, ...] = ()
+    seen_failing: frozenset[str]
+    set_aside: dict[str, tuple[PastScenario, ...]] = {}
+    simulated: frozenset[str] = frozenset()
+    eased: dict[str, RelaxedScenario] = {}
+    weaker: frozenset[tuple[str, str]] = frozenset()
+    """The invocation and scenario of each result that was less strict than required. Their runs are not counted."""
+    unread: tuple[str, ...] = ()
+    held_to_git: bool = False
+    """Whether records are compared with the scenario definitions on a protected branch."""
+    against: dict[str, tuple[AttributedFailure, ...]] = {}
+    nights: dict[str, tuple[PastScenario, ...]] = {}
+    not_there: tuple[str, ...] = ()
+    belongs: str = ""
+    ways: dict[str, str] = {}
+    names: dict[str, tuple[str, ...]] = {}
+    files: ScenarioFiles | None = None
+    """The scenario files that define what is required, if git knows them."""
+    stands_for: dict[str, str] = {}
+    """For a scenario that the build ran under another id, its id in ``files``."""
+    lost_shards: tuple[str, ...] = ()
+    """Shards of scenario files outside git, such as those of a submodule, that have no result although another shard has."""
+    foreign_environments: frozenset[str] = frozenset()
+    """Values of ``--env`` in ``trail`` that a checkout of the build cannot use."""
+    unpinned: dict[str, PastScenario] = {}
+    """By scenario, a pass that is stored under a movable name of the commit."""
+    with_env_option: dict[tuple[str, str], dict[str, DefinedScenario]] = {}
+    """By file and scenario, and then by each ``--env`` that was used: the scenario with what such a run must restore."""
+    misplaced: dict[str, str] = {}
+    """By scenario, why a pass that was recorded for the build tested another commit's settings."""
+    other_settings: tuple[str, ...] = ()
+    """Notes on runs that count, although their settings differ from the build's environment file."""
+
+
+def gather_evidence(
+    reader: HistoryReader,
+    policy: Policy,
+    subject: Subject,
+    *,
+    now: int,
+    files: ScenarioFiles | None = None,
+    later_labels: LaterLabels = no_later_labels,
+) -> Evidence:
+    """Query the history for everything that a decision about a build needs."""
+    known = reader.known()
+    recent = reader.invocations(since=_lookback_start(policy, now))
+    by_name = _load_commit_results(reader, subject)
+    by_commit = tuple(one for one in by_name if subject.tested_by(one, "commit"))
+    unknown = _find_unknown_scenarios(recent, subject, {one.scenario for one in (*known, *by_commit)})
+    pruned = tuple(one for one in reader.pruned_failures() if subject.tested_by(one, policy.match))
+    labelled = (*known, *by_commit, *pruned, *_load_protected_labels(reader, policy, known))
+    defined = {one.scenario.id for one in files.defined} if files else set()
+    labels = [one.labels for one in files.defined] if files else []
+    renamed = related_ids((*labelled, *labels, *(one.labels for one in ((*files.renames, *files.on_trunk) if files else ()))))
+    labels += (one for one in labelled if one.scenario not in defined)
+    failures = [one for one in (*by_commit, *pruned) if one.verdict == "fail"]
+    labels += failures  # removing a tag cancels no failure
+    labels += relabelled_failures(failures, policy, files, results=by_commit, later_labels=later_labels, other_ids=renamed)
+    unknown = tuple(name for name in unknown if name not in defined)
+    selections = tuple(
+        SelectedScenarios(
+            requirement=one, scenarios=_add_trunk_selection(one, select_scenarios(one, labels, unknown=unknown), files, renamed)
+        )
+        for one in policy.requirements
+    )
+    scenarios = tuple(dict.fromkeys(name for one in selections for name in one.scenarios))
+    scenarios = (
+        _with_other_ids(scenarios, renamed) if files else scenarios
+    )  # the build may have run a scenario under another id
+    names = {name: renamed[name] for name in scenarios if name in renamed}
+    failing = _load_failures(reader, policy, _with_other_ids(scenarios, names))
+    found = _load_build_results(reader, policy, subject, by_commit=by_commit, failing=failing, scenarios=scenarios, now=now)
+    tested = _group_by_scenario(one for one in found if one.counts)
+    against = find_attributed_failures(subject, policy.match, found=found, pruned=pruned, failing=failing, names=names)
+    suspects = tuple(name for name in scenarios if name in against or not _all_real_results_pass(tested.get(name, ())))
+    failed = {one.scenario for one in (*failing, *pruned)}
+    at = last_due_time(policy.nightly, now=now) if policy.nightly else None
+    nightlies = _load_nightly_invocations(reader, policy, at, now=now)
+    return Evidence(
+        asked=selections,
+        tested=tested,
+        set_aside=_group_by_scenario(one for one in found if not one.counts),
+        vanished=_find_vanished_results(reader, subject, recent, found=found),
+        trail=_load_trail(reader, suspects, tested, selections),
+        baseline=_load_baseline(reader, policy, subject, selections=selections, renamed=renamed, now=now),
+        exercised=_last_exercised_times(reader, policy, known, now=now),
+        nightly_expected=at,
+        nightly_came=bool(nightlies),
+        nightly_silent=missing_clusters(policy.nightly, nightlies) if policy.nightly else (),
+        seen_failing=frozenset(name for name in scenarios if not failed.isdisjoint((name, *names.get(name, ())))),
+        simulated=frozenset(one.invocation for one in found if one.simulated),
+        against=against,
+        nights=_load_recent_nights(reader, selections, names, now=now),
+        names=names,
+        files=files,
+        lost_shards=_find_lost_shards(by_commit, files),
+        unpinned={one.scenario: one for one in by_name if one.verdict == "pass" and subject.matches_movable_name(one)},
+    )
+
+
+def _add_trunk_selection(
+    requirement: Requirement, names: tuple[str, ...], files: ScenarioFiles | None, renamed: Mapping[str, tuple[str, ...]]
+) -> tuple[str, ...]:
+    """Add the scenarios that a requirement selects on the trunk, under the ids that they have on a release branch."""
+    if files is None or not files.on_trunk:
+        return names
+    own, trunk = ({one.scenario.id for one in defined} for defined in (files.defined, files.on_trunk))
+
+    def own_id(name: str) -> str:
+        """Return the id that a trunk scenario has on the build's branch."""
+        return name if name in own else next((one for one in renamed.get(name, ()) if one in own - trunk), name)
+
+    from_trunk = map(own_id, select_scenarios(requirement, (one.labels for one in files.on_trunk)))
+    ids = (own_id(name) if name in explicit_scenarios(requirement) else name for name in names)
+    return tuple(dict.fromkeys((*ids, *(name for name in from_trunk if name in own))))
+
+
+def _find_lost_shards(results: Sequence[PastScenario], files: ScenarioFiles | None) -> tuple[str, ...]:
+    """Describe the shards without a result, for scenario files outside git.
+
+    A run without shards makes up for a lost shard. Missing clusters are left to the requirements to check.
+    """
+    in_git = {*files.of_build, *(one.file for one in (*files.defined, *files.on_trunk))} if files else set()
+    lost = []
+    for file in dict.fromkeys(one.context.file for one in results if one.context.file.removeprefix("./") not in in_git):
+        shards = {one.context.shard for one in results if one.context.file == file}
+        counts = sorted(int(count) for one in shards if (count := one.partition("/")[2]).isdecimal())
+        missing = [[name for number in range(count) if (name := f"{number + 1}/{count}") not in shards] for count in counts]
+        if "" not in shards and missing and all(missing):
+            lost += [f"shard {name} of {file}" for name in missing[0]]
+    return tuple(lost)
+
+
+def tested_branches(evidence: Evidence) -> tuple[str, ...]:
+    """Return the branches on which the build was tested, most recent first."""
+    found = (one for held in (evidence.tested, evidence.set_aside) for results in held.values() for one in results)
+    newest = sorted(found, key=lambda one: one.at, reverse=True)
+    return tuple(dict.fromkeys(name for one in newest if (name := one.subject.get("branch"))))
+
+
+def _with_other_ids(scenarios: Iterable[str], names: Mapping[str, tuple[str, ...]]) -> tuple[str, ...]:
+    """Return the scenario ids together with every other id that those scenarios have had."""
+    return tuple(dict.fromkeys(other for name in scenarios for other in (name, *names.get(name, ()))))
+
+
+def _load_trail(
+    reader: HistoryReader,
+    suspects: tuple[str, ...],
+    tested: dict[str, tuple[PastScenario, ...]],
+    selections: tuple[SelectedScenarios, ...],
+) -> dict[str, tuple[PastScenario, ...]]:
+    """Load each suspect scenario's results of any build, up to the newest result of this build.
+
+    Later results cannot explain that result, so they are left out.
+    """
+    until: dict[int | None, list[str]] = {}
+    queries = []
+    for name in suspects:
+        own = tested.get(name)
+        until.setdefault(own[0].at + 1 if own else None, []).append(name)
+        failed = next((selection for selection in own or () if selection.verdict == "fail"), None)
+        if failed is not None and cluster_of(failed):  # one night of many clusters fills the whole trail
+            queries.append(
+                restrict_to_cluster(
+                    cluster_of(failed), ResultQuery(scenarios=(name,), before=failed.at + 1, newest=TRAIL_LENGTH)
+                )
+            )
+    lacking: dict[str, dict[str, None]] = {}
+    for selection in selections:
+        for cluster, name in product(selection.requirement.clusters, selection.scenarios):
+            if cluster not in map(cluster_of, tested.get(name, ())):
+                lacking.setdefault(cluster, {})[name] = None
+    # Earlier runs in a cluster show which environment a suggested command must use there.
+    queries += [
+        restrict_to_cluster(cluster, ResultQuery(scenarios=tuple(names), newest=MAX_EARLIER_RESULTS))
+        for cluster, names in lacking.items()
+    ]
+    queries += [ResultQuery(scenarios=tuple(names), before=before, newest=TRAIL_LENGTH) for before, names in until.items()]
+    return _group_by_scenario(
+        {
+            (selection.invocation, selection.scenario): selection for query in queries for selection in reader.results(query)
+        }.values()
+    )
+
+
+def _load_recent_nights(
+    reader: HistoryReader,
+    selections: tuple[SelectedScenarios, ...],
+    renamed: Mapping[str, tuple[str, ...]],
+    *,
+    now: int,
+) -> dict[str, tuple[PastScenario, ...]]:
+    """Load the results of recent nights for the scenarios whose earlier failures can block the build."""
+    with_limit = {name for one in selections if one.requirement.failures for name in one.scenarios}
+    limits = [one.requirement.failures or DEFAULT_FAILURE_LIMIT for one in selections if one.scenarios]
+    if not limits:
+        return {}
+    since = min(first_night_start(limit, now=now) for limit in limits)
+    pruned = [one for one in reader.pruned_failures() if one.at >= since]
+
+    def load_results(names: Iterable[str], *verdicts: VerdictName) -> dict[str, tuple[PastScenario, ...]]:
+        """Load the recent results with these verdicts, by scenario, including pruned failures and former ids."""
+        found = reader.results(
+            ResultQuery(scenarios=_with_other_ids(tuple(names), renamed), since=since, verdicts=verdicts, invalidated=True)
+        )
+        return _group_by_scenario(
+            one for name in names for one in results_under_id(name, (*found, *pruned), (name, *renamed.get(name, ())))
+        )
+
+    every = dict.fromkeys(name for one in selections for name in one.scenarios)
+    failed = load_results(every, "fail")  # most scenarios have no failures, so their passes are never loaded
+    counting = [name for name in every if name in with_limit or results_with_offsets(failed.get(name, ()))]
+    return load_results(counting, "pass", "fail") if counting else {}
+
+
+def _load_commit_results(reader: HistoryReader, subject: Subject) -> tuple[PastScenario, ...]:
+    """Load the results of the build's commit under any spelling. A short hash is matched against all stored commits."""
+    given = subject.commit.lower()
+    short = MIN_HASH_LENGTH <= len(given) < _FULL_HASH_LENGTH and not subject.aliases
+    stated = {one.subject.get("commit", "") for one in reader.invocations()} if short else set[str]()
+    found = (
+        reader.results(ResultQuery(subject={"commit": name}, invalidated=True)) for name in subject.commit_spellings(stated)
+    )
+    return tuple(one for results in found for one in results)
+
+
+def _load_protected_labels(reader: HistoryReader, policy: Policy, known: tuple[PastScenario, ...]) -> Iterable[PastScenario]:
+    """Yield results that show the labels that scenarios have on protected branches.
+
+    This stops a build from removing a scenario from a requirement by relabelling it. Only scenarios whose newest labels exclude
+    them from a requirement are looked up. If no protected branch has results, earlier results are used.
+    """
+    by_label = [one for one in policy.requirements if one.tags or one.modules or one.severity]
+    unselected = tuple(
+        dict.fromkeys(
+            one.scenario for one in known if any(not select_scenarios(requirement, [one]) for requirement in by_label)
+        )
+    )
+    for branch in policy.trunks:
+        found = (
+            reader.results(ResultQuery(scenarios=unselected, subject={"branch": branch}, newest=1, invalidated=True))
+            if unselected
+            else ()
+        )
+        yield from found
+        found_ids = {one.scenario for one in found}
+        unselected = tuple(name for name in unselected if name not in found_ids)
+    if unselected:
+        yield from reader.results(ResultQuery(scenarios=unselected, newest=MAX_EARLIER_RESULTS, invalidated=True))
+
+
+def _load_failures(reader: HistoryReader, policy: Policy, scenarios: tuple[str, ...]) -> tuple[PastScenario, ...]:
+    """Load the newest failures of each scenario, from any build.
+
+    One failure shows that a scenario can fail, and any of them may match this build by digest.
+    """
+    if not scenarios:
+        return ()
+    return reader.results(
+        ResultQuery(scenarios=scenarios, verdicts=("fail",), newest=MAX_FAILURES * policy.cluster_count, invalidated=True)
+    )
+
+
+def _find_unknown_scenarios(recent: tuple[PastInvocation, ...], subject: Subject, known: set[str]) -> tuple[str, ...]:
+    """Return the scenarios that the build's invocations announced, but that have no result at all in the history."""
+    announced = (name for one in recent if subject.announced_by(one) for name in one.announced)
+    return tuple(dict.fromkeys(name for name in announced if name not in known))
+
+
+def _group_by_scenario(results: Iterable[PastScenario]) -> dict[str, tuple[PastScenario, ...]]:
+    """Group results by scenario id, newest first."""
+    found: dict[str, list[PastScenario]] = {}
+    for result in results:
+        found.setdefault(result.scenario, []).append(result)
+    return {
+        name: tuple(sorted(ones, key=lambda result: (result.at, result.invocation), reverse=True))
+        for name, ones in found.items()
+    }
+
+
+def _all_real_results_pass(results: tuple[PastScenario, ...]) -> bool:
+    """Return whether there are results from a real environment, and all of them passed."""
+    real = [one for one in results if not is_simulated_result(one)]
+    return bool(real) and all(one.verdict == "pass" for one in real)
+
+
+def _lookback_start(policy: Policy, now: int) -> int:
+    """Return the earliest time, in ns, from which the history is searched."""
+    return now - max(LOOKBACK.ns, *(one.fresh.ns for one in policy.requirements))
+
+
+def _load_build_results(
+    reader: HistoryReader,
+    policy: Policy,
+    subject: Subject,
+    *,
+    by_commit: tuple[PastScenario, ...],
+    failing: tuple[PastScenario, ...],
+    scenarios: tuple[str, ...],
+    now: int,
+) -> tuple[PastScenario, ...]:
+    """Load the build's results, including those marked as invalid.
+
+    A result without runs belongs to the build whose invocation announced it.
+    """
+    candidates = {(one.invocation, one.scenario): one for one in by_commit}
+    if policy.match == "digest" and scenarios:
+        since = _lookback_start(policy, now)
+        recent = reader.results(
+            ResultQuery(scenarios=scenarios, since=since, newest=MAX_DIGEST_RESULTS * policy.cluster_count, invalidated=True)
+        )
+        candidates |= {(one.invocation, one.scenario): one for one in (*recent, *failing)}
+    own = {one.invocation for one in candidates.values() if subject.tested_by(one, policy.match)}
+    announced = {one.invocation for one in by_commit} | own
+    return tuple(
+        one
+        for one in candidates.values()
+        if subject.tested_by(one, policy.match) or (not one.runs and one.invocation in announced)
+    )
+
+
+def _find_vanished_results(
+    reader: HistoryReader, subject: Subject, recent: tuple[PastInvocation, ...], *, found: tuple[PastScenario, ...]
+) -> dict[str, tuple[PastInvocation, ...]]:
+    """Return, by scenario, the build's invocations that announced the scenario but have no stored result for it."""
+    own = {one.invocation for one in found}
+    have = {(one.invocation, one.scenario) for one in found}
+    gone: dict[str, tuple[PastInvocation, ...]] = {}
+    for invocation in recent:
+        if invocation.invocation not in own and not subject.announced_by(invocation):
+            continue
+        for name in invocation.announced:
+            if (invocation.invocation, name) not in have and not _has_stored_result(reader, invocation, name):
+                gone[name] = (*gone.get(name, ()), invocation)
+    return gone
+
+
+def _has_stored_result(reader: HistoryReader, invocation: PastInvocation, scenario: str) -> bool:
+    """Return whether an invocation has a result for a scenario, even one that deployed another build's binaries."""
+    stored = reader.results(ResultQuery(scenarios=(scenario,), since=invocation.at, before=invocation.at + 1, invalidated=True))
+    return any(one.invocation == invocation.invocation for one in stored)
+
+
+def _load_baseline(
+    reader: HistoryReader,
+    policy: Policy,
+    subject: Subject,
+    *,
+    selections: tuple[SelectedScenarios, ...],
+    renamed: Mapping[str, tuple[str, ...]],
+    now: int,
+) -> dict[str, tuple[PastScenario, ...]]:
+    """Load, by scenario, the results of other builds that can serve as the baseline for a regression check."""
+    compared = tuple(dict.fromkeys(name for one in selections if one.requirement.regression for name in one.scenarios))
+    if policy.regression is None or not compared:
+        return {}
+    rules = policy.regression.baseline
+    before = now - rules.lag.ns if rules.until is None else min(rules.until, now - rules.lag.ns)
+    every = _with_other_ids(compared, renamed)
+    query = ResultQuery(
+        scenarios=every, subject=rules.subject, verdicts=("pass", "fail"), before=before, newest=MAX_BASELINE_RESULTS
+    )
+    queries = (
+        query,
+        *(
+            restrict_to_cluster(name, structs.replace(query, newest=MAX_CLUSTER_BASELINE_RESULTS))
+            for name in policy.compared_clusters
+        ),
+    )
+    found = {(one.invocation, one.scenario): one for each in queries for one in reader.results(each)}.values()
+    others = [one for one in found if not subject.tested_by(one, policy.match)]
+    return _group_by_scenario(one for name in every for one in results_under_id(name, others, (name, *renamed.get(name, ()))))
+
+
+def _last_exercised_times(
+    reader: HistoryReader, policy: Policy, known: tuple[PastScenario, ...], *, now: int
+) -> dict[str, int | None]:
+    """Return, by module, when a scenario last tested it with a fault and passed or failed.
+
+    Results dated in the future are ignored.
+    """
+    found = {}
+    for module in policy.exercised_within:
+        scenarios = tuple(one.scenario for one in known if have_common_name([module], one.modules))
+        found[module] = _last_exercised_at(reader, scenarios, policy, before=now + CLOCK_TOLERANCE.ns) if scenarios else None
+    return found
+
+
+def _last_exercised_at(reader: HistoryReader, scenarios: tuple[str, ...], policy: Policy, *, before: int) -> int | None:
+    """Return when any of the scenarios last injected a fault in an environment that the policy accepts.
+
+    Only the newest results are searched. Returns None if none of them qualifies.
+    """
+    wanted = policy.environment_class
+    query = ResultQuery(
+        scenarios=scenarios,
+        environment_class="" if is_glob(wanted) else wanted,
+        verdicts=("pass", "fail"),
+        before=before,
+        newest=MAX_EXERCISE_RESULTS if wanted else 1,
+    )
+    decided = reader.results(query)
+    if not wanted and not all(counts_as_exercise(policy, one) for one in decided):
+        decided = reader.results(structs.replace(query, newest=MAX_EXERCISE_RESULTS))
+    return max((one.at for one in decided if counts_as_exercise(policy, one)), default=None)
+
+
+def _load_nightly_invocations(reader: HistoryReader, policy: Policy, due: int | None, *, now: int) -> list[PastInvocation]:
+    """Load the invocations that count as the nightly run that was due at ``due``.
+
+    Later runs count too: a delayed run, a manual run or the next night's run is equally good evidence.
+    """
+    if policy.nightly is None or due is None:
+        return []
+    invocations = reader.invocations(since=due - CLOCK_TOLERANCE.ns, before=now + CLOCK_TOLERANCE.ns)
+    return [one for one in invocations if policy.nightly.counts(one.subject)]
+
+
+CLOCK_TOLERANCE: Final = Duration.parse("5m")
+"""The largest expected difference between the clocks of a scheduler and a runner."""

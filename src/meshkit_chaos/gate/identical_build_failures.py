@@ -1,0 +1,149 @@
+"""Detection of failures under other commits that ran the same program with the same settings as the build.
+
+Binaries that an environment declares are identified by their digests alone. For other binaries, the digest is not enough: an
+interpreter stays the same while its script changes, and a server's settings are half of a build. So the environment, and the
+configuration files that it names, must be the same too.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable
+from fnmatch import fnmatchcase
+from typing import Final
+
+from msgspec import structs
+
+from meshkit_chaos.gate.evidence_collection import LOOKBACK, MAX_FAILURES, Evidence
+from meshkit_chaos.gate.indirect_failures import same_binary_failure, with_former_id
+from meshkit_chaos.gate.intermittent_failure_fixes import would_pass
+from meshkit_chaos.gate.policy import Policy
+from meshkit_chaos.gate.relaxed_scenarios import ScenarioSources
+from meshkit_chaos.gate.release_candidate import Subject
+from meshkit_chaos.gate.scenario_strictness import has_gentler_steps
+from meshkit_chaos.history.data_model import HistoryReader, PastScenario, RecordedScenarios, ResultQuery
+from meshkit_chaos.scenario.environment import DependencyDescription, EnvironmentDescription, MemberDescription
+from meshkit_chaos.scenario.model import Scenario
+
+_INTERPRETERS: Final = re.compile(
+    r"(python|pypy|java|node|deno|bun|ruby|perl|php|lua|dotnet|mono|erl|beam|julia|pwsh|bash|dash|zsh|sh|busybox|env)[\d.]*"
+)
+_VARIABLE: Final = re.compile(r"\$\{var\.([^}]+)\}")
+_PLACEHOLDER: Final = re.compile(r"\$\{[^}]+\}")
+_SEPARATORS: Final = re.compile(r"""[\s=,:'"]""")
+
+
+def add_identical_build_failures(
+    evidence: Evidence, reader: HistoryReader, policy: Policy, subject: Subject, sources: ScenarioSources
+) -> Evidence:
+    """Return the evidence with the failures of the build's binaries and settings under other commits.
+
+    With ``match: digest``, those failures already belong to the build.
+    """
+    newest = {name: results[0] for name, results in evidence.tested.items() if _undeclared_binary_digests(results[0])}
+    if policy.match == "digest" or not newest:
+        return _without_withdrawn_tests(evidence, sources)
+    against = dict(evidence.against)
+    since = min(one.at for one in newest.values()) - LOOKBACK.ns
+    names = {name: (name, *evidence.names.get(name, ())) for name in newest}
+    every = tuple(dict.fromkeys(other for others in names.values() for other in others))
+    query = ResultQuery(
+        scenarios=every, verdicts=("fail",), since=since, newest=MAX_FAILURES * policy.cluster_count, invalidated=True
+    )
+    failures = [one for one in reader.results(query) if not subject.tested_by(one, policy.match)]
+    for name, failed in ((name, one) for name, others in names.items() for one in failures if one.scenario in others):
+        own = newest[name]
+        if _undeclared_binary_digests(failed) == _undeclared_binary_digests(own) and _has_same_settings(failed, own, sources):
+            failure = same_binary_failure(structs.replace(failed, scenario=name))
+            failure = failure if failed.scenario == name else with_former_id(failed.scenario, failure)
+            against[name] = (*against.get(name, ()), failure)
+    return _without_withdrawn_tests(structs.replace(evidence, against=against), sources)
+
+
+def _without_withdrawn_tests(evidence: Evidence, sources: ScenarioSources) -> Evidence:
+    """Drop the failures of other commits that needed a limit or a fault which the protected branch no longer requires."""
+    if not evidence.held_to_git or (files := evidence.files) is None:
+        return evidence
+    against = {}
+    for name, failures in evidence.against.items():
+        required = [one.scenario for one in files.defined if one.scenario.id == evidence.stands_for.get(name, name)]
+        withdrawn = (one for one in failures if one.of_other_commit and required)
+        dropped = [
+            one for one in withdrawn if all(_is_withdrawn(one.result, scenario, evidence, sources) for scenario in required)
+        ]
+        if kept := tuple(one for one in failures if one not in dropped):
+            against[name] = kept
+    return structs.replace(evidence, against=against)
+
+
+def _is_withdrawn(failed: PastScenario, required: Scenario, evidence: Evidence, sources: ScenarioSources) -> bool:
+    """Return whether a failure occurred only under a limit or fault that the required scenario no longer has."""
+    if would_pass(failed, {one.id: one.within.ns for one in required.objectives if one.within is not None}):
+        return True
+    record = sources.recorded(failed.invocation)
+    names = (failed.scenario, *evidence.names.get(failed.scenario, ()))
+    ran = next((record.scenarios[name] for name in names if name in record.scenarios), None) if record else None
+    return ran is not None and has_gentler_steps(required, than=ran)
+
+
+def _has_same_settings(failed: PastScenario, own: PastScenario, sources: ScenarioSources) -> bool:
+    """Return whether two results ran in equal environments, with no known change to the files that those refer to."""
+    environment = _recorded_environment(sources.recorded, own)
+    if environment is None or not _is_same_system(_recorded_environment(sources.recorded, failed), environment):
+        return False
+    if not (patterns := _config_file_globs(environment)):
+        return True
+    changed = sources.changed_files(failed.subject.get("commit", ""), own.subject.get("commit", ""))
+    names = {name for path in changed or () for name in path.split("/")}
+    return not any(fnmatchcase(name, pattern) for name in names for pattern in patterns)
+
+
+def _config_file_globs(environment: EnvironmentDescription) -> set[str]:
+    """Return globs for the names of the files and directories that members may read from the repository.
+
+    Only the last part of a path is used, because the runner's checkout is not the gate's.
+    """
+    texts = list(environment.env.values())
+    programs: list[MemberDescription | DependencyDescription] = [*environment.members, *environment.dependencies]
+    for program in programs:
+        texts += (*program.command[1:], *program.env.values(), *program.files.values())
+        # The digest is that of the program that a launcher script starts, so it does not cover the script.
+        launcher = _expand_variables(environment, program.command[0]) if program.command else ""
+        texts += [f"/{launcher}"] if "/" in launcher and not launcher.startswith("/") else []
+    words = (word for text in texts for word in _SEPARATORS.split(_expand_variables(environment, text)))
+    paths = (word.rstrip("/") for word in words if word.startswith(("/", "${environment.dir}")) and not word.startswith("//"))
+    return {_PLACEHOLDER.sub("*", path.rpartition("/")[2]) for path in paths} - {""}
+
+
+def _expand_variables(environment: EnvironmentDescription, text: str) -> str:
+    """Replace each ``${var.NAME}`` in a text with the environment's value."""
+    return _VARIABLE.sub(lambda found: environment.vars.get(found[1], ""), text)
+
+
+def _recorded_environment(
+    recorded: Callable[[str], RecordedScenarios | None], result: PastScenario
+) -> EnvironmentDescription | None:
+    """Return the environment in which a result ran, or None if its record is unavailable."""
+    record = recorded(result.invocation)
+    return record.environments.get(result.scenario) if record is not None else None
+
+
+def _undeclared_binary_digests(result: PastScenario) -> frozenset[tuple[str, str]]:
+    """Return the binary digest of each member, or an empty set if the result is simulated or declares its executables."""
+    if result.simulated or any(run.executables for run in result.runs):
+        return frozenset()
+    return frozenset(pair for run in result.runs for pair in run.binaries.items())
+
+
+def _is_same_system(first: EnvironmentDescription | None, second: EnvironmentDescription | None) -> bool:
+    """Return whether two environments run the same compiled programs with the same settings."""
+    if first is None or second is None or not all(_is_compiled_program(first, member.command) for member in first.members):
+        return False
+    return all(getattr(first, key) == getattr(second, key) for key in ("members", "dependencies", "vars", "env", "joined"))
+
+
+def _is_compiled_program(environment: EnvironmentDescription, command: tuple[str, ...]) -> bool:
+    """Return whether a command names a program that is not a known interpreter or shell."""
+    program = _expand_variables(environment, command[0]) if command else ""
+    name = program.rpartition("/")[2]
+    return bool(name) and not _INTERPRETERS.fullmatch(name)

@@ -1,0 +1,39 @@
+"""Match results with scenario files that have since moved, when several files define the same scenario id."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from msgspec import structs
+
+from meshkit_chaos.gate.evidence_collection import Evidence
+from meshkit_chaos.gate.relaxed_scenarios import ScenarioSources
+from meshkit_chaos.gate.scenario_files import DefinedScenario, closest_definition
+from meshkit_chaos.history.data_model import PastScenario
+
+
+def with_moved_files(evidence: Evidence, forms: ScenarioSources) -> Evidence:
+    """Assign each result whose path git no longer has to the one definition that it most resembles."""
+    if (files := evidence.files) is None:
+        return evidence
+    adopted: dict[tuple[str, str], set[str]] = {}
+    for name, results in (*evidence.tested.items(), *evidence.nights.items()):
+        variants = files.variants(evidence.stands_for.get(name, name))
+        for result in results if len(variants) > 1 else ():
+            if (definition := _moved_to(result, variants, forms)) is not None:
+                adopted.setdefault((definition.file, definition.scenario.id), set()).add(result.invocation)
+    defined = tuple(
+        structs.replace(definition, moved_results=frozenset(adopted.get((definition.file, definition.scenario.id), ())))
+        for definition in files.defined
+    )
+    return structs.replace(evidence, files=structs.replace(files, defined=defined))
+
+
+def _moved_to(result: PastScenario, variants: Sequence[DefinedScenario], forms: ScenarioSources) -> DefinedScenario | None:
+    if not result.runs or not result.context.settings or any(definition.produced(result) for definition in variants):
+        return None
+    recorded = forms.recorded(result.invocation)
+    name = next((name for name in (result.scenario, result.was) if recorded and name in recorded.scenarios), None)
+    if recorded is None or name is None:
+        return None
+    return closest_definition(variants, recorded.scenarios[name], recorded.environments.get(name))

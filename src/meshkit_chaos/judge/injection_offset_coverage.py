@@ -1,0 +1,154 @@
+"""Summarises how the runs of a scenario covered its injection window: offsets, recovery times and the largest gap.
+
+Only runs that passed or failed count as covering their offset.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from itertools import pairwise
+
+from msgspec import structs
+
+from meshkit_chaos.judge.injection_offset_dependence import depends_on_offset
+from meshkit_chaos.judge.verdict import Measurement, Strike, Strikes, Verdict
+from meshkit_chaos.text_formatting import (
+    format_count,
+    format_duration,
+    format_list,
+    format_lower_bound,
+    format_measured_time,
+    format_upper_bound,
+)
+
+
+def summarize_injections(runs: Sequence[Verdict]) -> Strikes | None:
+    """Summarise the injection offsets and recovery times of a scenario's runs.
+
+    Return None if no run that passed or failed had an injection window.
+    """
+    window = next((run.spread for run in runs if run.spread), None)
+    decided = [run for run in runs if run.spread == window and run.moment is not None and run.verdict in ("pass", "fail")]
+    if window is None or not decided:
+        return None
+    objective, limit = _tightest_objective(decided)
+    several = len({name for run in decided for name in _measurements(run)}) > 1
+    drawn = [
+        _injection_result(run, objective) for run in decided if not run.aimed
+    ]  # offsets chosen from other results are biased
+    coverage = build_coverage(
+        [_injection_result(run, objective) for run in decided],
+        window=window,
+        objective=objective,
+        limit=limit,
+        dependent=depends_on_offset(
+            [(one.moment, _longest_recovery_time(one)) for one in drawn if one.lo is not None], window=window
+        ),
+    )
+    inconclusive = [run for run in runs if run.spread == window and run.moment is not None and run.verdict == "inconclusive"]
+    undecided = [one for run in inconclusive if (one := _injection_result(run, objective)).lo is not None]
+    return structs.replace(
+        coverage, sentence=_describe_coverage(coverage, prefix=f"{objective} " if several else "", undecided=undecided)
+    )
+
+
+def build_coverage(
+    injections: Iterable[Strike], *, window: int, objective: str, limit: int, dependent: bool = False
+) -> Strikes:
+    """Summarise how one or more injections covered the injection window.
+
+    ``dependent`` is whether the recovery time is known to depend on the offset.
+    """
+    ordered = tuple(sorted(injections, key=lambda strike: strike.moment))
+    coverage = Strikes(
+        window=window,
+        strikes=ordered,
+        objective=objective,
+        limit=limit,
+        missed=longest_gap([strike.moment for strike in ordered], window=window),
+        depends=dependent,
+        sentence="",
+    )
+    return structs.replace(coverage, sentence=_describe_coverage(coverage, prefix=""))
+
+
+def longest_gap(offsets: Sequence[int], *, window: int) -> tuple[int, int]:
+    """Return the start and end of the longest part of the window that contains none of the sorted offsets."""
+    return max(pairwise((0, *offsets, window)), key=lambda pair: pair[1] - pair[0])
+
+
+def _measurements(run: Verdict) -> dict[str, Measurement]:
+    """Return a run's measured recovery times by objective id, without informational objectives."""
+    judged = (one for one in run.findings if one.about == "objective" and not one.informational)
+    return {one.id: one.measured for one in judged if one.measured is not None}
+
+
+def _tightest_objective(runs: Sequence[Verdict]) -> tuple[str, int]:
+    """Return the id and limit of the objective that came closest to, or furthest over, its limit in any run.
+
+    The id is empty if no time was measured.
+    """
+    times = [(name, measured) for run in runs for name, measured in _measurements(run).items()]
+    if not times:
+        return "", 0
+    name, measured = max(times, key=lambda one: (_highest_bound(one[1]) / max(one[1].limit, 1), one[0]))
+    return name, measured.limit
+
+
+def _highest_bound(measured: Measurement) -> int:
+    """Return a measurement's upper bound, or its lower bound if it has none."""
+    return measured.lo if measured.hi is None else measured.hi
+
+
+def _injection_result(run: Verdict, objective: str) -> Strike:
+    """Kill or restart a simulated member, or make it step down as leader, according to ``effect``."""
+    assert run.moment is not None
+    measured = _measurements(run).get(objective)
+    lo, hi = (measured.lo, measured.hi) if measured is not None else (None, None)
+    return Strike(run=run.run, moment=run.moment, verdict=run.verdict, lo=lo, hi=hi)
+
+
+def _longest_recovery_time(injection: Strike) -> int:
+    """Return the upper bound of an injection's recovery time, or else its lower bound, or else 0."""
+    return injection.hi or injection.lo or 0
+
+
+def _describe_coverage(coverage: Strikes, *, prefix: str, undecided: Sequence[Strike] = ()) -> str:
+    """Summarise the recovery times by injection offset, and name the largest gap between the offsets.
+
+    The time of a single injection is left out, because it is already shown next to the verdict.
+    """
+    if len(coverage.strikes) == 1 and not undecided:
+        return (
+            f"injected only at one offset, {format_duration(coverage.strikes[0].moment)} into a window of "
+            f"{format_duration(coverage.window)}"
+        )
+    summary = f"injected at {format_count(len(coverage.strikes), 'offset')} over {format_duration(coverage.window)}"
+    if times := format_recovery_times(coverage.strikes):
+        summary += f": {prefix}recovery took {times}"
+    summary += "; the recovery time depends on the offset" if coverage.depends else ""
+    if undecided:  # these were repeated at other offsets, and may be the worst
+        summary += (
+            f"; no verdict at offset {format_list([format_duration(one.moment) for one in undecided])} (measured "
+            f"{format_recovery_times(undecided)})"
+        )
+    return (
+        f"{summary}; the largest untested range of offsets is {format_duration(coverage.missed[0])} to "
+        f"{format_duration(coverage.missed[1])}"
+    )
+
+
+def format_recovery_times(injections: Sequence[Strike]) -> str:
+    """Format recovery times as ``3 s to 7.9 s, worst 7.7–7.9 s at offset 4.6 s``. Empty if no time was measured."""
+    known = [strike for strike in injections if strike.lo is not None]
+    if not known:
+        return ""
+    worst = max(known, key=_longest_recovery_time)
+    longest = format_measured_time(worst.lo or 0, worst.hi)
+    if len(known) == 1:
+        return longest
+    shortest = min(strike.lo or 0 for strike in known)
+    return (
+        f"{format_lower_bound(shortest)} to {format_upper_bound(_longest_recovery_time(worst))}, worst {longest} at offset "
+        f"{format_duration(worst.moment)}"
+    )

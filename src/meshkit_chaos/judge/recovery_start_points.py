@@ -1,0 +1,207 @@
+"""Determines what a recovery time counts from, and over which samples and period it is evaluated.
+
+The result is a ``RecoveryQuery`` for the estimator, or a sentence that explains why there is none: the injection never
+occurred, or was never acknowledged or reverted. Missing data never counts as good.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, replace
+from typing import assert_never
+
+from meshkit_chaos.indicators import IndicatorPoint
+from meshkit_chaos.journal import events as ev
+from meshkit_chaos.journal.run_record import FaultWindow, Record, phase_spans
+from meshkit_chaos.judge.indicator_series import effective_kind, sampling_interval, series_of
+from meshkit_chaos.judge.injection_windows import find_injections
+from meshkit_chaos.judge.recovery_time_estimator import RecoveryQuery
+from meshkit_chaos.judge.recovery_windows import LaterActions
+from meshkit_chaos.plan import injections_evaluated_by, step_of
+from meshkit_chaos.slo import Indicator, Objective
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Origin:
+    """The injection, revert or process start that a recovery time counts from.
+
+    It lasted from ``begun`` to ``acknowledged``. The time that a started member takes to become ready counts as recovery time.
+    ``since``: the intent of the injection ``node``, from which a disturbance is attributed to it. ``repetition``: the next
+    injection, for a ``recover`` whose fault is repeated. ``ready``: when the revert was complete and its members were ready; 0
+    for an injection.
+    """
+
+    name: str
+    node: str
+    since: int
+    begun: int
+    acknowledged: int
+    seqs: tuple[int, ...]
+    repetition: int | None = None
+    restart: bool = False
+    ready: int = 0
+
+
+def observed_points(record: Record, indicator: Indicator) -> tuple[IndicatorPoint, ...]:
+    """Return an indicator's points up to the end of observation, which excludes the effects of the teardown."""
+    end = observation_end(record)
+    return tuple(point for point in series_of(record, indicator) if point.end <= end)
+
+
+def observation_end(record: Record) -> int:
+    """Return the time at which the teardown began, or else the time of the last journal entry."""
+    ends = [span.start for span in phase_spans(record) if span.phase == "teardown"]
+    ends += [entry.t for entry, _ in record.of(ev.TeardownIntended)]
+    last = record.entries[-1].t if record.entries else 0
+    return min(ends, default=last)
+
+
+def expected_sampling_end(record: Record) -> int:
+    """Return until when samples are expected: the end of the last settle phase, or 0 if the run never reached it."""
+    return max((span.end for span in phase_spans(record) if span.phase == "settle"), default=0)
+
+
+def find_origins(record: Record, objective: Objective, objectives: Sequence[Objective] = ()) -> tuple[Origin | str, ...]:
+    """Return every injection or revert that an objective counts from, the main one first.
+
+    A string explains why an origin is missing. ``objectives`` are all objectives of the scenario.
+    """
+    windows = {window.node: window for window in sorted(find_injections(record), key=lambda window: window.intended)}
+    first = find_main_origin(record, objective)
+    if isinstance(first, str):
+        return (first,)
+    if objective.type.starts_at == "revert":
+        return (first, *_earlier_repetitions(first, tuple(windows.values())))
+    counted = injections_evaluated_by(objective, objectives or (objective,), tuple(windows))
+    return (first, *(_injection_origin(windows[node]) for node in counted if node != first.node))
+
+
+def steps_left_to_others(record: Record, objective: Objective, objectives: Sequence[Objective]) -> tuple[str, ...]:
+    """Return the steps that a ``converge`` objective skips because a ``recover`` or ``stay`` objective names them."""
+    if objective.type.starts_at != "injection":
+        return ()
+    injected = tuple(window.node for window in sorted(find_injections(record), key=lambda window: window.intended))
+    judged = injections_evaluated_by(objective, objectives or (objective,), injected)
+    alone = injections_evaluated_by(
+        objective, [objective, *(one for one in objectives if one.type.starts_at == "injection")], injected
+    )
+    return tuple(dict.fromkeys(step_of(node) for node in alone if node not in judged))
+
+
+def _earlier_repetitions(last: Origin, windows: Sequence[FaultWindow]) -> Iterator[Origin]:
+    """Yield the origins of a step's earlier repetitions, so that one slow member in a rolling restart is detected."""
+    for window in windows:
+        if (
+            step_of(window.node) != step_of(last.node)
+            or window.node == last.node
+            or isinstance(origin := _revert_origin([window]), str)
+        ):
+            continue
+        following = [one.intended for one in windows if (window.revert_intended or 0) <= one.intended <= last.begun]
+        if following:
+            yield replace(origin, repetition=min(following), restart=window.restarts)
+
+
+def find_main_origin(record: Record, objective: Objective) -> Origin | str:
+    """Return the main injection or revert that an objective counts from, or a sentence on why there is none."""
+    windows = find_injections(record)
+    if objective.after is not None:
+        chosen = [window for window in windows if step_of(window.node) == objective.after]
+        chosen.sort(key=lambda window: window.intended)
+        if not chosen:
+            return f"{objective.after} was not injected"
+    else:
+        chosen = sorted(windows, key=lambda window: window.intended)
+        if not chosen:
+            return "no fault was injected"
+    match objective.type.starts_at:
+        case "injection":
+            return _injection_origin(chosen[0])
+        case "revert" | None:
+            return _revert_origin(chosen)
+        case _:
+            assert_never(objective.type.starts_at)
+
+
+def _injection_origin(window: FaultWindow) -> Origin | str:
+    """Return an injection as the origin of a recovery time, or a sentence if it was never acknowledged."""
+    if window.acted is None:
+        return f"the injection of {window.node} was never acknowledged" + (f": {window.failed}" if window.failed else "")
+    return Origin(
+        name=window.node,
+        node=window.node,
+        since=window.intended,
+        begun=window.intended,
+        acknowledged=max(window.intended, window.acted),
+        seqs=window.seqs,
+    )
+
+
+def _revert_origin(windows: Sequence[FaultWindow]) -> Origin | str:
+    """Return the last revert as the origin of a recovery time, or a sentence if any revert is missing or failed.
+
+    A restart has nothing to revert, so its time counts from the start of the new process.
+    """
+    pending = [window for window in windows if window.undone is None or window.revert_intended is None]
+    if pending:
+        failed = f": {pending[0].revert_failed}" if pending[0].revert_failed else ""
+        return f"{pending[0].node} was never reverted" + failed
+    last = max(windows, key=lambda window: window.reverted or 0)
+    assert last.revert_intended is not None
+    assert last.undone is not None
+    name, begun, acknowledged = f"{last.node} was reverted", last.revert_intended, last.undone
+    if last.restarts and last.acted is not None:
+        name, begun, acknowledged = f"{last.node} started the new process", last.intended, last.acted
+    begun = max(begun, last.starting or 0)
+    return Origin(
+        name=name,
+        node=last.node,
+        since=last.intended,
+        begun=begun,
+        acknowledged=max(begun, acknowledged),
+        seqs=last.seqs,
+        ready=last.reverted or 0,
+    )
+
+
+def build_recovery_query(record: Record, objective: Objective, indicator: Indicator, origin: Origin) -> RecoveryQuery:
+    """Build the estimator's parameters for a ``converge`` or ``recover`` objective that counts from ``origin``."""
+    return RecoveryQuery(
+        kind=effective_kind(indicator),
+        since=origin.since,
+        origin=(origin.begun, origin.acknowledged),
+        limit=objective.within.ns if objective.within else 0,
+        settle=objective.settle.ns,
+        watched=objective.observed_for.ns,
+        every=sampling_interval(record, indicator),
+        until=observation_end(record),
+        ended=min(observation_end(record), expected_sampling_end(record)),
+        required=objective.disturbance == "required" and not _is_control_run(record),
+        flaps_allowed=objective.flaps == "allowed",
+        onset_within=objective.onset_within.ns if objective.onset_within else 0,
+    )
+
+
+def _is_control_run(record: Record) -> bool:
+    """Return whether the record is of a control run, which has no faults and so needs no disturbance."""
+    return record.started is not None and record.started.control
+
+
+def find_later_actions(record: Record, origin: Origin, objective: Objective, objectives: Sequence[Objective]) -> LaterActions:
+    """Return the later injections and reverts that can end the measurement window of ``origin``."""
+    judges = [
+        one
+        for one in objectives
+        if one.indicator == objective.indicator and one.type.measures == "time" and not one.informational
+    ]
+    origins = (found for one in (objective, *judges) for found in find_origins(record, one, objectives))
+    judged = {one.node for one in origins if not isinstance(one, str)}
+    later = [window for window in find_injections(record) if window.intended >= origin.begun and window.node != origin.node]
+    undos = [window.revert_intended for window in find_injections(record) if not window.restarts]  # a restart has no revert
+    return LaterActions(
+        judged=tuple(window.intended for window in later if window.node in judged),
+        injections=tuple(window.intended for window in later if window.node not in judged),
+        undos=tuple(undo for undo in undos if undo is not None and undo > origin.begun),
+        repetition=origin.repetition,
+        patience=record.started.plan.scenario.rollback.within.ns if record.started is not None else 0,
+    )

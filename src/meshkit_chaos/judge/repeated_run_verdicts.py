@@ -1,0 +1,250 @@
+"""Combines the verdicts of repeated runs into one verdict for each scenario and objective.
+
+The rule is: run up to n times, and stop with a failure at the k-th failure or with a pass at the (n-k+1)-th pass. Only passes
+and failures count. Inconclusive and invalid runs are repeated within a small separate budget. A decision is reached after n
+counted runs at the latest; without one, the result is never a pass.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+from functools import partial
+from math import comb
+from typing import Literal
+
+from meshkit_chaos.judge.host_overload_exemption import EXCUSED
+from meshkit_chaos.judge.injection_offset_coverage import summarize_injections
+from meshkit_chaos.judge.verdict import Repetition, Verdict, VerdictName, worst_verdict
+from meshkit_chaos.scenario.model import Repeats
+from meshkit_chaos.text_formatting import format_count
+
+_MAX_EXTRA_RUNS = 2
+_RUNS_PER_UNDECIDED = 4
+"""A search for the worst offset tolerates one undecided run in this many."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class RepeatDecision:
+    """The state of a repeat plan: ``continue`` or ``decided``.
+
+    While it continues, ``verdict`` is the result if no more runs came. ``flaky``: the plan passed although some runs failed.
+    """
+
+    state: Literal["continue", "decided"]
+    verdict: VerdictName
+    sentence: str
+    flaky: bool = False
+
+
+def extra_runs(repeats: Repeats) -> int:
+    """Return how many undecided runs may be repeated: none for a single run, and one or two for a repeated scenario."""
+    return min(_MAX_EXTRA_RUNS, repeats.up_to - 1)
+
+
+def decide_repeats(repeats: Repeats, verdicts: Sequence[VerdictName]) -> RepeatDecision:
+    """Apply a repeat plan to the verdicts of runs in order. Runs after the decision are ignored."""
+    passes_needed = repeats.up_to - repeats.fail_at + 1
+    passes = failures = neither = 0
+    for verdict in verdicts:
+        passes += verdict == "pass"
+        failures += verdict == "fail"
+        neither += verdict not in ("pass", "fail")
+        if failures >= repeats.fail_at:
+            return _final_decision("fail", f"{_format_run_count(failures, passes + failures)} failed", neither)
+        if passes >= passes_needed:
+            sentence = f"{_format_run_count(passes, passes + failures)} passed"
+            return _final_decision(
+                "pass", sentence + (f", {failures} failed: flaky" if failures else ""), neither, flaky=failures > 0
+            )
+        if neither > extra_runs(repeats) or verdict == "not-run":
+            return _open_decision("decided", verdicts, passes, failures)
+    return _open_decision("continue", verdicts, passes, failures)
+
+
+def decide_offset_search(verdicts: Sequence[VerdictName]) -> RepeatDecision:
+    """Decide a search for the worst injection offset.
+
+    A failure at any offset fails it, and too many undecided runs prevent a pass.
+    """
+    failures, passes = verdicts.count("fail"), verdicts.count("pass")
+    neither = len(verdicts) - failures - passes
+    if failures:
+        return _final_decision("fail", f"{_format_run_count(failures, passes + failures)} failed", neither)
+    if passes and neither * _RUNS_PER_UNDECIDED <= len(verdicts):
+        return _final_decision("pass", f"{_format_run_count(passes, passes)} passed", neither)
+    return _open_decision("decided", verdicts, passes, failures)
+
+
+def _format_run_count(count: int, runs: int) -> str:
+    """Format ``2 of 3 runs``, or ``the run`` if there is only one."""
+    return f"{count} of {format_count(runs, 'run')}" if runs > 1 else "the run"
+
+
+def _final_decision(verdict: VerdictName, sentence: str, undecided: int, *, flaky: bool = False) -> RepeatDecision:
+    """Build a final decision, and mention the number of runs that neither passed nor failed."""
+    more = f" ({format_count(undecided, 'more run')} neither passed nor failed)" if undecided else ""
+    return RepeatDecision(state="decided", verdict=verdict, sentence=sentence + more, flaky=flaky)
+
+
+def _open_decision(
+    state: Literal["continue", "decided"], verdicts: Sequence[VerdictName], passes: int, failures: int
+) -> RepeatDecision:
+    """Build the decision for a plan that reached neither enough passes nor enough failures.
+
+    It is inconclusive, unless all runs have the same other verdict, such as ``invalid``.
+    """
+    same = set(verdicts)
+    verdict: VerdictName = worst_verdict(same) if len(same) == 1 and not passes and not failures else "inconclusive"
+    tally = f"{passes} passed, {failures} failed, {len(verdicts) - passes - failures} neither"
+    sentence = f"`repeats` has no verdict after {format_count(len(verdicts), 'run')}: {tally}"
+    return RepeatDecision(
+        state=state, verdict=verdict, sentence=sentence if len(verdicts) != 1 else f"the run is {verdicts[0]}"
+    )
+
+
+def objective_verdicts(verdict: Verdict) -> dict[str, VerdictName]:
+    """Return each non-informational objective's verdict in a run, worsened by the run's other findings.
+
+    Those are the findings on assumptions, outcome and environment.
+    """
+    context = [finding.verdict for finding in verdict.findings if finding.about != "objective" and not finding.informational]
+    return {
+        finding.id: worst_verdict([finding.verdict, *context])
+        for finding in verdict.findings
+        if finding.about == "objective" and not finding.informational
+    }
+
+
+def decide_scenario(
+    repeats: Repeats, runs: Sequence[Verdict], *, offset_search: bool = False
+) -> tuple[RepeatDecision, dict[str, RepeatDecision]]:
+    """Decide each objective over all runs of a scenario. Return the scenario's decision and those by objective.
+
+    The scenario gets the worst result, and is decided once one objective has failed or all are decided. A run without a finding
+    for an objective (it never began, or its record is damaged) counts with its overall verdict.
+    """
+    per_run = [objective_verdicts(run) for run in runs]
+    names = list(dict.fromkeys(name for verdicts in per_run for name in verdicts)) or [""]
+    rule = decide_offset_search if offset_search else partial(decide_repeats, repeats)
+    decisions = {
+        name: rule(
+            [verdicts.get(name, _at_best_inconclusive(run.verdict)) for verdicts, run in zip(per_run, runs, strict=True)]
+        )
+        for name in names
+    }
+    return _mention_excused_runs(_combine_decisions(decisions), runs), {
+        name: decision for name, decision in decisions.items() if name
+    }
+
+
+def _mention_excused_runs(decision: RepeatDecision, runs: Sequence[Verdict]) -> RepeatDecision:
+    """Add a note to a pass if runs missed an objective but were excused, so that the pass does not hide them."""
+    excused = sum(any(EXCUSED in one.sentence and not one.informational for one in run.findings) for run in runs)
+    if decision.verdict != "pass" or not excused:
+        return decision
+    note = f"not counted: {format_count(excused, 'run')} that missed an objective because of possible trouble in the test setup"
+    return replace(decision, sentence=f"{decision.sentence}; {note}")
+
+
+def _at_best_inconclusive(verdict: VerdictName) -> VerdictName:
+    """Return the verdict, with a pass downgraded to inconclusive."""
+    return "inconclusive" if verdict == "pass" else verdict
+
+
+def _combine_decisions(decisions: dict[str, RepeatDecision]) -> RepeatDecision:
+    """Combine the decisions of a scenario's objectives into the worst one. A decided failure ends the repeats."""
+    failed = [name for name, decision in decisions.items() if decision.state == "decided" and decision.verdict == "fail"]
+    continues = not failed and any(decision.state == "continue" for decision in decisions.values())
+    verdict: VerdictName = "fail" if failed else worst_verdict(decision.verdict for decision in decisions.values())
+    deciding = [name for name in decisions if decisions[name].verdict == verdict]
+    sentence = decisions[deciding[0]].sentence if deciding else "nothing was evaluated"
+    if len(decisions) > 1 and verdict != "pass" and deciding[0]:
+        sentence = f"{', '.join(deciding)}: {sentence}"
+    return RepeatDecision(
+        state="continue" if continues else "decided",
+        verdict=verdict,
+        sentence=sentence,
+        flaky=verdict == "pass" and any(decision.flaky for decision in decisions.values()),
+    )
+
+
+def combine_runs(
+    scenario: str,
+    runs: Sequence[Verdict],
+    repeats: Repeats,
+    *,
+    title: str = "",
+    severity: str = "medium",
+    owner: str = "",
+    offset_search: bool = False,
+) -> Repetition:
+    """Combine the runs of one scenario, in order, into its result. Too few runs for the plan never give a pass."""
+    decision, objectives = decide_scenario(repeats, runs, offset_search=offset_search)
+    sentence = decision.sentence if runs else "the scenario was selected, but none of its runs has a result"
+    if decision.verdict == "not-run":
+        sentence = _why_not_run(runs) or sentence
+    return Repetition(
+        scenario=scenario,
+        title=title,
+        verdict=decision.verdict,
+        sentence=sentence,
+        runs=tuple(run.run for run in runs),
+        flaky=decision.flaky,
+        objectives={name: one.verdict for name, one in objectives.items()},
+        severity=severity,
+        owner=owner,
+        struck=summarize_injections(runs),
+    )
+
+
+def _why_not_run(runs: Sequence[Verdict]) -> str:
+    """Return why the last run could not start, so that the scenario's summary line can show it."""
+    return next((finding.sentence for finding in runs[-1].findings if finding.verdict == "not-run"), "") if runs else ""
+
+
+def failure_probability(repeats: Repeats, p_fail: float) -> float:
+    """Return the exact probability that a repeat plan fails an objective that fails each run with ``p_fail``.
+
+    Stopping early does not change the result, so this is the probability of at least k failures in n runs.
+    """
+    n, k = repeats.up_to, repeats.fail_at
+    return sum(comb(n, failures) * p_fail**failures * (1 - p_fail) ** (n - failures) for failures in range(k, n + 1))
+
+
+def any_failure_probability(repeats: Repeats, p_fail: float, *, objectives: int = 1) -> float:
+    """Return the probability that a repeat plan fails at least one of several independent, identical objectives."""
+    return 1 - (1 - failure_probability(repeats, p_fail)) ** objectives
+
+
+def describe_sensitivity(repeats: Repeats, *, objectives: int = 1, p_rare: float = 0.02, p_frequent: float = 0.5) -> str:
+    """Describe in one sentence how often a repeat plan fails a scenario with a low and with a high failure rate."""
+    runs = f"up to {format_count(repeats.up_to, 'run')}, fail at the {_format_ordinal(repeats.fail_at)} failure"
+    rare = (
+        f"a scenario with a {_format_percent(p_rare)} failure rate fails in "
+        f"{_format_percent(failure_probability(repeats, p_rare))} of nightly runs"
+    )
+    overall = (
+        f" (with {objectives} such objectives: "
+        f"{_format_percent(any_failure_probability(repeats, p_rare, objectives=objectives))})"
+    )
+    frequent = (
+        f"and one that fails {_format_frequency(p_frequent)} is caught in "
+        f"{_format_percent(failure_probability(repeats, p_frequent))}"
+    )
+    return f"{runs}: {rare}{overall if objectives > 1 else ''}, {frequent}"
+
+
+def _format_frequency(share: float) -> str:
+    """Format a fraction as ``half the time`` or ``20 % of the time``."""
+    return "half the time" if share == 0.5 else f"{_format_percent(share)} of the time"
+
+
+def _format_percent(share: float) -> str:
+    percent = share * 100
+    return f"{percent:.1f} %" if 0 < percent < 1 else f"{percent:.0f} %"
+
+
+def _format_ordinal(number: int) -> str:
+    ending = "th" if 10 <= number % 100 <= 20 else {1: "st", 2: "nd", 3: "rd"}.get(number % 10, "th")
+    return f"{number}{ending}"

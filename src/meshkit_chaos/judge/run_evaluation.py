@@ -1,0 +1,208 @@
+"""Computes the verdict of one run from its record. The same record always gives the same bytes.
+
+Assumptions are evaluated first, then the run's outcome and the state of its environment, then the objectives. Another
+``Scenario`` can be given to try other thresholds. No error is raised: a check that crashes becomes an inconclusive finding with
+the error, and an unreadable record is invalid.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from functools import partial
+
+from msgspec import structs
+
+from meshkit_chaos.journal import events as ev
+from meshkit_chaos.journal.run_record import Record
+from meshkit_chaos.judge.fault_free_runs import FAULT_FREE_ID, is_fault_free, judge_control_run, judge_fault_free_run
+from meshkit_chaos.judge.final_environment_state import determine_environment_state, judge_environment
+from meshkit_chaos.judge.host_overload_exemption import MACHINE_RESOURCES_ID, excuse_shortages, judge_machine_resources
+from meshkit_chaos.judge.objectives import judge_objective, judge_rollback
+from meshkit_chaos.judge.run_outcome import judge_deaths, judge_outcome, judge_problems, judge_steps, outcome_of
+from meshkit_chaos.judge.run_validity_checks import (
+    judge_fault_effects,
+    judge_not_run,
+    judge_prerequisites,
+    judge_record_integrity,
+    judge_secret_leaks,
+    judge_steady_state,
+)
+from meshkit_chaos.judge.tcp_only_probe_check import discount_connect_only_probes
+from meshkit_chaos.judge.unevaluated_outages import add_idle_outage_hint
+from meshkit_chaos.judge.verdict import Finding, FindingAbout, Verdict, worst_verdict
+from meshkit_chaos.scenario.model import Scenario
+
+FindingSource = Callable[[], Iterable[Finding]]
+
+
+def judge(record: Record, *, scenario: Scenario | None = None) -> Verdict:
+    """Compute the verdict of one run from its record.
+
+    With ``scenario``, use its thresholds. If they differ from the recorded ones, the verdict is a what-if.
+    """
+    started = record.started
+    if started is None:
+        return _unreadable_verdict(record, scenario)
+    recorded = started.plan.scenario
+    chosen = scenario or recorded
+    findings = _add_machine_finding(record, _collect_findings(record, chosen))
+    return Verdict(
+        run=started.run,
+        scenario=chosen.id,
+        title=chosen.title,
+        verdict=worst_verdict(finding.verdict for finding in findings if not finding.informational),
+        outcome=outcome_of(record),
+        environment=determine_environment_state(record)[0],
+        findings=findings,
+        what_if=differs_for_evaluation(chosen, recorded),
+        repeat=started.repeat,
+        severity=chosen.severity,
+        owner=chosen.owner,
+        modules=chosen.modules,
+        tags=chosen.tags,
+        subject=started.subject,
+        environment_class=started.environment_class,
+        binaries=_binary_digests(record),
+        seed=started.plan.seed,
+        tool=started.tool,
+        journal_digest=record.digest,
+        variables=started.plan.environment.vars,
+        given=started.plan.environment.given,
+        control=started.control,
+        moment=started.plan.moment.ns if started.plan.injection_window.ns or started.plan.moment.ns else None,
+        spread=started.plan.injection_window.ns or None,
+        aimed=started.plan.aimed,
+    )
+
+
+def not_run_verdict(
+    scenario: Scenario, *, run: str, reason: str, subject: Mapping[str, str], environment_class: str = ""
+) -> Verdict:
+    """Return the verdict of a scenario that could not start, such as for a missing lever or a busy environment."""
+    finding = Finding(about="assumption", id="can-run", verdict="not-run", sentence=f"{scenario.id} was not run: {reason}")
+    return Verdict(
+        run=run,
+        scenario=scenario.id,
+        title=scenario.title,
+        verdict="not-run",
+        outcome="not-run",
+        environment="untouched",
+        findings=(finding,),
+        severity=scenario.severity,
+        owner=scenario.owner,
+        modules=scenario.modules,
+        tags=scenario.tags,
+        subject=dict(subject),
+        environment_class=environment_class,
+    )
+
+
+def differs_for_evaluation(scenario: Scenario, recorded: Scenario) -> bool:
+    """Return whether a scenario differs from the recorded one in any part that affects the verdict."""
+    return any(
+        getattr(scenario, part) != getattr(recorded, part)
+        for part in ("id", "objectives", "indicators", "steady_state", "rollback")
+    )
+
+
+def _unreadable_verdict(record: Record, scenario: Scenario | None) -> Verdict:
+    """Return the ``invalid`` verdict for a record that lacks its ``run.started`` entry."""
+    return Verdict(
+        run="",
+        scenario=scenario.id if scenario else "",
+        title=scenario.title if scenario else "",
+        verdict="invalid",
+        outcome="crashed",
+        environment="unknown",
+        findings=(judge_record_integrity(record),),
+        journal_digest=record.digest,
+    )
+
+
+def _collect_findings(record: Record, scenario: Scenario) -> Iterator[Finding]:
+    """Yield a run's findings in order: assumptions, outcome, environment, rollback and objectives."""
+    yield from _run_guarded("record-whole", "assumption", lambda: [judge_record_integrity(record)])
+    yield from _run_guarded("secrets-kept", "assumption", partial(judge_secret_leaks, record))
+    never_began = judge_not_run(record)
+    if never_began is not None:
+        yield never_began
+    else:
+        yield from _run_guarded("prerequisites-held", "assumption", partial(judge_prerequisites, record))
+        if is_fault_free(record):
+            yield from _run_guarded(FAULT_FREE_ID, "assumption", partial(judge_fault_free_run, record))
+        else:
+            yield from _run_guarded("steady-state-held", "assumption", partial(judge_steady_state, record, scenario))
+            yield from _run_guarded(
+                "fault-bit",
+                "assumption",
+                partial(judge_control_run if _is_control_run(record) else judge_fault_effects, record),
+            )
+    yield from _judge_execution(record)
+    if never_began is None:
+        yield from _run_guarded("rollback-verified", "environment", partial(judge_rollback, record, scenario))
+        yield from _judge_objectives(record, scenario)
+
+
+def _is_control_run(record: Record) -> bool:
+    return record.started is not None and record.started.control
+
+
+def _add_machine_finding(record: Record, others: Iterable[Finding]) -> tuple[Finding, ...]:
+    """Return the findings plus one on whether the machine had enough resources, which names those that it may affect."""
+    findings = tuple(others)
+    return (*findings, *_run_guarded(MACHINE_RESOURCES_ID, "assumption", partial(judge_machine_resources, record, findings)))
+
+
+def _judge_execution(record: Record) -> Iterator[Finding]:
+    """Yield the findings on the run's outcome, missing steps, member deaths, tool problems and environment state."""
+    yield from _run_guarded("completed", "outcome", lambda: [judge_outcome(record)])
+    yield from _run_guarded("steps-done", "outcome", partial(judge_steps, record))
+    yield from _run_guarded("member-died", "outcome", partial(judge_deaths, record))
+    yield from _run_guarded("problem", "outcome", partial(judge_problems, record))
+    yield from _run_guarded("environment", "environment", lambda: [judge_environment(record)])
+
+
+def _judge_objectives(record: Record, scenario: Scenario) -> Iterator[Finding]:
+    """Yield a finding for each objective, and an inconclusive one if all objectives are informational."""
+    for objective in scenario.objectives:
+        yield from _run_guarded(objective.id, "objective", partial(_judge_objective_by_id, record, scenario, objective.id))
+    if all(objective.informational for objective in scenario.objectives):
+        sentence = "nothing was evaluated, because all objectives of the scenario are informational"
+        yield Finding(about="objective", id="nothing-judged", verdict="inconclusive", sentence=sentence)
+
+
+def _judge_objective_by_id(record: Record, scenario: Scenario, name: str) -> list[Finding]:
+    """Evaluate the named objective, allowing for connect-only probes, idle waits and resource shortages."""
+    findings = []
+    for objective in (one for one in scenario.objectives if one.id == name):
+        judge = partial(judge_objective, objective=objective, scenario=scenario)
+        result = discount_connect_only_probes(record, scenario, objective, result=judge(record), judge=judge)
+        result = add_idle_outage_hint(record, scenario, objective, result)
+        findings.append(_add_scenario_description(excuse_shortages(record, scenario, result, judge), scenario))
+    return findings
+
+
+def _add_scenario_description(finding: Finding, scenario: Scenario) -> Finding:
+    """Append the scenario's description to the hint of a failed finding, because it may explain where to investigate."""
+    if finding.verdict != "fail" or not scenario.description:
+        return finding
+    return structs.replace(finding, hint=". ".join(filter(None, (finding.hint, " ".join(scenario.description.split())))))
+
+
+def _run_guarded(name: str, about: FindingAbout, check: FindingSource) -> list[Finding]:
+    """Return the findings of a check or, if it raises, an inconclusive finding, so that a bug cannot lose the verdict."""
+    try:
+        return list(check())
+    except Exception as error:  # noqa: BLE001  # whatever failed, the other findings must still be reported
+        sentence = f"the evaluation of {name} crashed: {type(error).__name__}: {error}"
+        hint = "this is a bug in meshkit-chaos; you can evaluate the stored run again after it is fixed"
+        return [Finding(about=about, id=name, verdict="inconclusive", sentence=sentence, hint=hint)]
+
+
+def _binary_digests(record: Record) -> dict[str, str]:
+    """Return the digest of each member's binary, as deployed or as seen before the first fault."""
+    deployed = record.last(ev.DeployDone)
+    if deployed is not None:
+        return {member.name: member.binary_digest for member in deployed[1].members}
+    fingerprint = record.first(ev.FingerprintTaken)
+    return {name: state.binary_digest for name, state in fingerprint[1].members.items()} if fingerprint is not None else {}

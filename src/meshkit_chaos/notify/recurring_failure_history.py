@@ -1,0 +1,502 @@
+"""Analysis of a failure cause across results: when it started, how often it occurred, and whether it is gone.
+
+The input is an invocation's results and a history. Results that users invalidated are ignored. The only I/O is a few queries to
+the history.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass
+from itertools import takewhile
+from typing import Final
+
+from msgspec import structs
+
+from meshkit_chaos.gate.release_candidate import is_same_commit
+from meshkit_chaos.history.data_model import HistoryReader, PastInvocation, PastScenario, ResultQuery
+from meshkit_chaos.history.non_code_changes import describe_other_changes
+from meshkit_chaos.history.results_by_cluster import cluster_of, is_throwaway_cluster
+from meshkit_chaos.notify.branch_tracking import OTHER_BRANCHES, is_default_branch, is_release_branch, tracked_branch
+from meshkit_chaos.notify.failure_signature import UNPROVEN_KINDS, Cause, CauseKind
+from meshkit_chaos.slo import Duration
+
+BRANCH_RESULT_LIMIT: Final = 40
+"""The number of newest results to read for a scenario on one branch."""
+TOTAL_RESULT_LIMIT: Final = 60
+"""The number of newest results to read for a scenario across all branches."""
+INACTIVE_AFTER: Final = Duration.parse("7d")
+"""The time without a run after which a pull request counts as merged or abandoned, and a cluster as retired."""
+
+
+@dataclass(frozen=True, slots=True)
+class Occurrence:
+    """An occurrence of a failure cause in one result.
+
+    ``streak``: the number of consecutive results, up to this one, that were neither a pass nor a fail.
+    """
+
+    cause: Cause
+    result: PastScenario
+    streak: int = 1
+
+    def quiet(self, unproven_after: int) -> bool:
+        """Return whether the occurrence proves nothing and has repeated too few times to get its own message."""
+        return self.cause.kind in UNPROVEN_KINDS and self.streak < unproven_after
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class CauseHistory:
+    """The results of one invocation, together with earlier and later results of the same scenarios.
+
+    ``branch_results`` and ``all_results`` are keyed by scenario and environment class, newest first. ``nightly_branches``: the
+    branches that have nightly runs. ``renames``: the current id for each former scenario id; results are stored under the
+    current id. ``cluster``: the cluster that the results come from; empty if they come from all clusters.
+    """
+
+    invocation: PastInvocation
+    results: tuple[PastScenario, ...]
+    nightly: dict[str, str]
+    kept: frozenset[str]
+    renames: dict[str, str]
+    line: dict[tuple[str, str], tuple[PastScenario, ...]]
+    every: dict[tuple[str, str], tuple[PastScenario, ...]]
+    cluster: str = ""
+
+    @property
+    def branch(self) -> str:
+        """The branch under which the failure causes of this invocation are reported."""
+        if _is_tag_build(self.invocation):
+            return OTHER_BRANCHES
+        return tracked_branch(self.invocation.subject.get("branch", ""), nightly=self.nightly, nightly_branches=self.kept)
+
+    def evidence(self, cause: Cause, branch: str) -> tuple[PastScenario, ...]:
+        """Return the results of a cause's scenario on this branch, or on all branches for ``OTHER_BRANCHES``."""
+        return self.results_for(cause, branch_only=branch != OTHER_BRANCHES)
+
+    def results_for(self, cause: Cause, *, branch_only: bool = True) -> tuple[PastScenario, ...]:
+        """Return the results of a cause's scenario and environment class, by default only on this invocation's branch."""
+        return (self.line if branch_only else self.every).get((cause.scenario, cause.environment_class), ())
+
+    def before(self, cause: Cause) -> tuple[PastScenario, ...]:
+        """Return the results to compare a failure with, which are normally those of this branch.
+
+        For a new branch, return earlier nightly results, or any earlier results if no labels identify nightly runs.
+        """
+        results = self.results_for(cause)
+        if {one.invocation for one in results} - {self.invocation.invocation}:
+            return results
+        others = [one for one in self.results_for(cause, branch_only=False) if self.nightly.items() <= one.subject.items()]
+        return tuple(one for one in merge_results(results, others) if one.at <= self.invocation.at)
+
+
+def load_cause_history(
+    invocation: PastInvocation, results: Sequence[PastScenario], history: HistoryReader, *, nightly: dict[str, str]
+) -> CauseHistory:
+    """Query the history for other results of an invocation's scenarios.
+
+    ``results`` replaces what the history holds for this invocation. ``nightly``: the subject labels that identify a nightly
+    run; empty if there are none. If the invocation ran in a cluster, only that cluster's results are read, unless the cluster
+    was created for this run.
+    """
+    causes = _query_history(invocation, results, history, nightly=nightly, renames=find_renames(results, history))
+    if forgotten := _find_forgotten_renames(causes, history):
+        return _query_history(
+            invocation, results, history, nightly=nightly, renames=find_renames([*results, *forgotten], history)
+        )
+    return causes
+
+
+def _find_forgotten_renames(past: CauseHistory, history: HistoryReader) -> list[PastScenario]:
+    """Return earlier results whose ``was`` has since been removed from the file, unless the old id is in use again."""
+    known = {*past.renames, *(one.scenario for one in past.results), ""}
+    newest = {one.was: one for one in reversed(merge_results(*past.line.values())) if one.was not in known}
+    if not newest:
+        return []
+    branch = past.invocation.subject.get("branch", "")
+    later = history.results(
+        ResultQuery(scenarios=tuple(sorted(newest)), subject={"branch": branch} if branch else {}, newest=1)
+    )
+    reused = {one.scenario for one in later if one.at > newest[one.scenario].at}
+    return [one for was, one in newest.items() if was not in reused]
+
+
+def _query_history(
+    invocation: PastInvocation,
+    results: Sequence[PastScenario],
+    history: HistoryReader,
+    *,
+    nightly: dict[str, str],
+    renames: dict[str, str],
+) -> CauseHistory:
+    """Build a ``CauseHistory`` from the stored results of these scenarios, under their current and former ids."""
+    branch = invocation.subject.get("branch", "")
+    names = tuple(sorted({one.scenario for one in results} | renames.keys()))
+    cluster = cluster_of(invocation)
+    if (
+        cluster
+        and names
+        and is_throwaway_cluster(invocation, history, ResultQuery(scenarios=names, newest=BRANCH_RESULT_LIMIT))
+    ):
+        cluster = ""
+    here = {"cluster": cluster} if cluster else {}
+
+    def query_results(count: int, **subject: str) -> list[PastScenario]:
+        """Return the newest ``count`` results of each scenario that have these subject labels."""
+        found = history.results(ResultQuery(scenarios=names, subject=here | subject, newest=count)) if names else ()
+        return apply_renames(found, renames)
+
+    every = query_results(TOTAL_RESULT_LIMIT)
+    nights = query_results(BRANCH_RESULT_LIMIT, **nightly) if nightly else []
+    on_branch = query_results(BRANCH_RESULT_LIMIT, branch=branch) if branch else every
+    own = query_results(BRANCH_RESULT_LIMIT, **{**nightly, "branch": branch}) if nightly and branch else []
+    counting = tuple(one for one in results if one.counts)
+    known = {branch_of(one) for one in (*every, *nights, *own) if _is_nightly(one, nightly)}
+    return CauseHistory(
+        invocation=invocation,
+        results=counting,
+        nightly=nightly,
+        kept=frozenset(known | ({branch} if _is_nightly(invocation, nightly) else set())),
+        renames=renames,
+        cluster=cluster,
+        line=_group_by_scenario((one for one in (*on_branch, *own) if branch_of(one) == branch), invocation, counting),
+        every=_group_by_scenario((*every, *nights), invocation, counting),
+    )
+
+
+def apply_renames(results: Iterable[PastScenario], renames: dict[str, str]) -> list[PastScenario]:
+    """Return the results with each former scenario id replaced by the current one."""
+    return [structs.replace(one, scenario=renames[one.scenario]) if one.scenario in renames else one for one in results]
+
+
+def find_renames(results: Sequence[PastScenario], history: HistoryReader) -> dict[str, str]:
+    """Map each former id of these results' scenarios to the current id, following renames through the history."""
+    present = {one.scenario for one in results}
+    found: dict[str, str] = {}
+    new = {one.was: one.scenario for one in results if one.was}
+    while new := {was: now for was, now in new.items() if was not in found and was not in present}:
+        found |= new
+        older = history.results(ResultQuery(scenarios=tuple(sorted(new)), newest=1, invalidated=True))
+        new = {one.was: found[one.scenario] for one in older if one.was}
+    return found
+
+
+def _is_nightly(record: PastScenario | PastInvocation, nightly: dict[str, str]) -> bool:
+    """Return whether a result or invocation has the labels of a nightly run. False if no labels are configured."""
+    return bool(nightly) and nightly.items() <= record.subject.items()
+
+
+def branch_of(result: PastScenario) -> str:
+    """Return the git branch that a result tested, or "" if it is unknown."""
+    return result.subject.get("branch", "")
+
+
+def _group_by_scenario(
+    stored: Iterable[PastScenario], invocation: PastInvocation, own: Sequence[PastScenario]
+) -> dict[tuple[str, str], tuple[PastScenario, ...]]:
+    """Group results by scenario and environment class, newest first. ``own`` replaces the invocation's stored ones."""
+    unique = {(result.invocation, result.scenario): result for result in stored if result.invocation != invocation.invocation}
+    unique |= {(result.invocation, result.scenario): result for result in own}
+    groups: dict[tuple[str, str], list[PastScenario]] = {}
+    for result in sorted(unique.values(), key=lambda result: (result.at, result.invocation), reverse=True):
+        groups.setdefault((result.scenario, result.environment_class), []).append(result)
+    return {key: tuple(group) for key, group in groups.items()}
+
+
+def causes_of(result: PastScenario) -> tuple[Cause, ...]:
+    """Return a result's failure causes: none for a pass, one per missed objective for a fail, and otherwise one."""
+    if result.verdict == "pass":
+        return ()
+    if result.verdict != "fail":
+        return (_build_cause(result, _classify_unproven(result)),)
+    missed = [name for name, verdict in result.objectives.items() if verdict == "fail"]
+    return tuple(_build_cause(result, "missed", objective=name) for name in sorted(missed) or [""])
+
+
+def _build_cause(result: PastScenario, kind: CauseKind, *, objective: str = "") -> Cause:
+    """Build a failure cause for a result's scenario and environment class."""
+    return Cause(kind=kind, environment_class=result.environment_class, scenario=result.scenario, objective=objective)
+
+
+def _classify_unproven(result: PastScenario) -> CauseKind:
+    """Return the kind of cause for a result that is neither a pass nor a fail."""
+    if result.verdict == "not-run":
+        return "not-run"
+    if not result.runs:
+        return "missing"
+    if all(run.outcome in ("aborted", "crashed") for run in result.runs):
+        return "cut-short"
+    return "invalid" if result.verdict == "invalid" else "no-evidence"
+
+
+def find_occurrences(past: CauseHistory) -> tuple[Occurrence, ...]:
+    """Return the failure causes in an invocation's results, except those that newer results of the branch refute."""
+    found: list[Occurrence] = []
+    for result in sorted(past.results, key=lambda one: one.scenario):
+        for cause in causes_of(result):
+            series = _filter_same_file(past.results_for(cause), result)
+            if any(clears_cause(one, cause) for one in series if _is_newer(one, result)) or _is_already_fixed(
+                series, result, cause
+            ):
+                continue
+            found.append(Occurrence(cause, result, _count_unproven_streak(series, result)))
+    return tuple(found)
+
+
+def _is_already_fixed(series: Sequence[PastScenario], result: PastScenario, cause: Cause) -> bool:
+    """Return whether a result only repeats a known failure of an older commit, which the newest commit has fixed."""
+    if cause.kind in UNPROVEN_KINDS or not (commit := result.subject.get("commit")):
+        return False
+    earlier = [one for one in series if _is_newer(result, one)]
+    commits = list(dict.fromkeys(one.subject.get("commit") for one in reversed(earlier)))  # ordered by first test
+    if not any(one.subject.get("commit") == commit and has_cause(one, cause) for one in earlier) or commits[-1] == commit:
+        return False
+    return clears_cause(next(one for one in earlier if one.subject.get("commit") == commits[-1]), cause)
+
+
+def _is_newer(result: PastScenario, than: PastScenario) -> bool:
+    """Return whether a result is newer than another. The invocation id breaks ties."""
+    return (result.at, result.invocation) > (than.at, than.invocation)
+
+
+def _count_unproven_streak(series: Sequence[PastScenario], result: PastScenario) -> int:
+    """Count the consecutive results, ending with ``result``, that are neither a pass nor a fail (at least 1)."""
+    streak = 0
+    for earlier in series:
+        if _is_newer(earlier, result):
+            continue
+        if earlier.verdict in ("pass", "fail"):
+            break
+        streak += 1
+    return max(streak, 1)
+
+
+def clears_cause(result: PastScenario, cause: Cause) -> bool:
+    """Return whether a result is evidence that a failure cause is gone.
+
+    The cause's objective must have passed, or the scenario if the result lacks that objective. A cause that proved nothing is
+    also cleared by a fail, because a fail is a different cause.
+    """
+    if cause.kind in UNPROVEN_KINDS:
+        return result.verdict in ("pass", "fail")
+    if cause.objective in result.objectives:
+        return result.objectives[cause.objective] == "pass"
+    return result.verdict == "pass"
+
+
+def has_cause(result: PastScenario, cause: Cause) -> bool:
+    """Return whether a result exhibits a failure cause. All causes that prove nothing count as the same one."""
+    shown = causes_of(result)
+    return cause in shown or (cause.kind in UNPROVEN_KINDS and any(one.kind in UNPROVEN_KINDS for one in shown))
+
+
+def count_clean_streak(past: CauseHistory, causes: Sequence[Cause], branch: str) -> int:
+    """Count the consecutive clean results since a cause last occurred, and return the minimum over all causes.
+
+    Only results of ``branch`` count, because a pass on another branch proves nothing about it. If the branch has nightly runs,
+    only those count. Branches that are reported together are evaluated by the nightly runs of the default branch or, if it has
+    none, by those of other branches that are not release branches. A result that proves nothing ends the streak, as a failure
+    does.
+    """
+    return min((_count_clean_streak_of(past, member, branch) for member in causes), default=0)
+
+
+def _count_clean_streak_of(past: CauseHistory, cause: Cause, branch: str) -> int:
+    """Count the consecutive results on a branch that are clean of one failure cause since it last occurred."""
+    results = past.evidence(cause, branch)
+    if branch == OTHER_BRANCHES and (
+        _fails_only_on_tag_or_pr(past, results, cause) or _fails_on_tracked_branch(past, results, cause)
+    ):
+        return 0
+    if branch == OTHER_BRANCHES and not past.nightly:
+        results = _filter_affected_branches(past, results, cause)
+    last = next((one for one in results if has_cause(one, cause)), None)
+    nights = [one for one in results if _is_nightly(one, past.nightly)]
+    strict = branch == OTHER_BRANCHES and past.nightly
+    if strict:  # a passing release branch may lack the faulty change
+        nights = [one for one in nights if not is_release_branch(branch_of(one), past.nightly)]
+        nights = [one for one in nights if is_default_branch(branch_of(one), past.nightly)] or nights
+    counting = _without_older_builds(
+        nights if nights or strict else results, last if branch != OTHER_BRANCHES else None, results
+    )
+    showing = {
+        _scenario_file(one): one for one in results if has_cause(one, cause) and one.at > past.invocation.at - INACTIVE_AFTER.ns
+    }
+    series_list = [_filter_same_file(counting, one) for one in showing.values()] or [counting]
+    return min(len(_take_clean_prefix(series, cause, after=last)) for series in series_list)
+
+
+def _fails_only_on_tag_or_pr(past: CauseHistory, results: Sequence[PastScenario], cause: Cause) -> bool:
+    """Return whether the newest tag or an active pull request has a cause that no tracked branch explains.
+
+    In that case, passes on other branches do not resolve the cause.
+    """
+    newest: dict[str, PastScenario] = {}
+    recovered: dict[str, int] = {}
+    for result in results:
+        if _is_tag_build(result):
+            newest.setdefault("", result)
+        elif is_release_branch(branch_of(result), past.nightly):
+            continue  # pull requests do not inherit release failures
+        elif tracked_branch(branch_of(result), nightly=past.nightly, nightly_branches=past.kept) != OTHER_BRANCHES:
+            if has_cause(result, cause):  # this branch does not explain failures after its recovery
+                since = recovered.get(branch_of(result))
+                return since is not None and any(has_cause(other, cause) and other.at > since for other in newest.values())
+            if clears_cause(result, cause):
+                recovered[branch_of(result)] = result.at
+        elif result.at > past.invocation.at - INACTIVE_AFTER.ns:
+            newest.setdefault(branch_of(result), result)
+    return any(has_cause(result, cause) for result in newest.values())
+
+
+def _fails_on_tracked_branch(past: CauseHistory, results: Sequence[PastScenario], cause: Cause) -> bool:
+    """Return whether an active, separately tracked branch has not passed since it exhibited the cause.
+
+    The faulty change may have been merged into that branch.
+    """
+    newest: dict[str, PastScenario] = {}
+    for result in results:
+        tracked = tracked_branch(
+            branch_of(result), nightly=past.nightly, nightly_branches=past.kept
+        ) != OTHER_BRANCHES and not _is_tag_build(result)
+        if (
+            tracked
+            and result.at > past.invocation.at - INACTIVE_AFTER.ns
+            and (has_cause(result, cause) or clears_cause(result, cause))
+        ):
+            newest.setdefault(branch_of(result), result)
+    return any(has_cause(result, cause) for result in newest.values())
+
+
+def _is_tag_build(record: PastScenario | PastInvocation) -> bool:
+    """Return whether a result or invocation tested a git tag rather than a branch."""
+    return "tag" in record.subject and not record.subject.get("branch")
+
+
+def _without_older_builds(
+    results: Sequence[PastScenario], failure: PastScenario | None, all_results: Sequence[PastScenario]
+) -> Sequence[PastScenario]:
+    """Remove later results of commits that were tested before the failing commit first was.
+
+    Such commits, which a bisection tests again, cannot contain the fix.
+    """
+    if failure is None or not (commit := failure.subject.get("commit")):
+        return results
+    first = min(one.at for one in all_results if one.subject.get("commit") == commit)
+    older = {one.subject.get("commit") for one in all_results if one.at < first} - {None}
+    return [one for one in results if one.subject.get("commit") not in older or not _is_newer(one, failure)]
+
+
+def count_passes_before(past: CauseHistory, occurrence: Occurrence) -> int:
+    """Count the consecutive passes on the branch directly before an occurrence of a failure."""
+    series = _filter_same_file(past.results_for(occurrence.cause), occurrence.result)
+    earlier = (one for one in series if _is_newer(occurrence.result, one))
+    return sum(1 for _ in takewhile(lambda one: one.verdict == "pass", earlier))
+
+
+def _filter_same_file(results: Sequence[PastScenario], result: PastScenario) -> Sequence[PastScenario]:
+    """Remove the results of other scenario files that use the same id as ``result`` at the same commit.
+
+    The results of a file that was moved are kept.
+    """
+    own = {one.subject.get("commit") for one in (result, *results) if _scenario_file(one) == _scenario_file(result)} - {None}
+    others = {_scenario_file(one) for one in results if one.subject.get("commit") in own} - {_scenario_file(result), ""}
+    return [one for one in results if _scenario_file(one) not in others] if _scenario_file(result) else results
+
+
+def _scenario_file(result: PastScenario) -> str:
+    """Return the path of a result's scenario file, or "" if an earlier version indexed the result."""
+    return result.context.file.removeprefix("./") if result.context.settings else ""
+
+
+def _filter_affected_branches(past: CauseHistory, results: Sequence[PastScenario], cause: Cause) -> tuple[PastScenario, ...]:
+    """Among branches that are reported together, return the results of those that exhibited the cause.
+
+    If some of them still exhibit it, return only their newest results. Branches without a recent run are ignored, and if no
+    affected branch is left, all results are returned.
+    """
+    newest: dict[str, PastScenario] = {}
+    seen: set[str] = set()
+    for result in results:
+        name = branch_of(result)
+        if tracked_branch(name, nightly=past.nightly, nightly_branches=past.kept) == OTHER_BRANCHES:
+            newest.setdefault(name, result)
+            seen |= {name} if has_cause(result, cause) else set()
+    active = {name for name in seen if newest[name].at > past.invocation.at - INACTIVE_AFTER.ns}
+    broken = tuple(newest[name] for name in active if not clears_cause(newest[name], cause))
+    return broken or tuple(result for result in results if branch_of(result) in active or not active)
+
+
+def is_same_build(first: PastScenario, second: PastScenario) -> bool:
+    """Return whether two results tested the same binaries with the same settings.
+
+    Different commits are one build only if the environment declares the binaries, because an interpreter or a third-party
+    server stays the same while a commit fixes its script or its configuration.
+    """
+    if first.context.settings and second.context.settings and first.context.settings != second.context.settings:
+        return False
+    digests = [
+        {digest for run in result.runs if not run.simulated for digest in run.binaries.values()} for result in (first, second)
+    ]
+    commits = [result.subject.get("commit", "") for result in (first, second)]
+    if not all(digests):
+        return is_same_commit(*commits)
+    declared = all(any(run.executables for run in result.runs) for result in (first, second))
+    return digests[0] == digests[1] and (declared or not all(commits) or is_same_commit(*commits))
+
+
+def find_later_pass(result: PastScenario, later: Iterable[PastScenario]) -> PastScenario | None:
+    """Return the first later pass of the same build in the same cluster, which shows that a failure is flaky."""
+    same_cluster = (one for one in later if cluster_of(one) == cluster_of(result))
+    passes = [
+        one
+        for one in same_cluster
+        if one.verdict == "pass" and one.counts and _is_newer(one, result) and is_same_build(one, result)
+    ]
+    return min(passes, key=lambda one: (one.at, one.invocation), default=None)
+
+
+def _take_clean_prefix(results: Iterable[PastScenario], cause: Cause, *, after: PastScenario | None) -> list[PastScenario]:
+    """Return the leading results that are clean of a cause and newer than ``after``."""
+    found: list[PastScenario] = []
+    for result in results:
+        if not clears_cause(result, cause) or (after is not None and not _is_newer(result, after)):
+            break
+        found.append(result)
+    return found
+
+
+def merge_results(*lists: Sequence[PastScenario]) -> list[PastScenario]:
+    """Merge lists of results into one list without duplicates, newest first."""
+    unique = {(one.invocation, one.scenario): one for results in lists for one in results}
+    return sorted(unique.values(), key=lambda one: (one.at, one.invocation), reverse=True)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class FailureOnset:
+    """When a failure started on a branch, and how often it has occurred: in ``bad`` of ``total`` results.
+
+    ``last_good``: the newest clean result before the failure, or None if none is known. ``other_changes``: what changed between
+    that result and the first bad one, apart from the commit.
+    """
+
+    first_bad: PastScenario
+    last_good: PastScenario | None
+    bad: int
+    total: int
+    other_changes: tuple[str, ...] = ()
+
+
+def find_onset(series: Sequence[PastScenario], result: PastScenario, cause: Cause) -> FailureOnset:
+    """Walk back from a failing result to the last clean one, to find when a cause started. ``series`` is newest first."""
+    first_bad, bad, total = result, 0, 0
+    for index, earlier in enumerate(series):
+        if _is_newer(earlier, result):
+            continue
+        if clears_cause(earlier, cause):
+            changed = describe_other_changes(earlier, first_bad, earlier=next(iter(series[index + 1 :]), None))
+            return FailureOnset(first_bad=first_bad, last_good=earlier, bad=bad, total=total, other_changes=changed)
+        total += 1
+        if has_cause(earlier, cause):
+            first_bad, bad = earlier, bad + 1
+    return FailureOnset(first_bad=first_bad, last_good=None, bad=max(bad, 1), total=max(total, 1))
