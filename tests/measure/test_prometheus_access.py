@@ -184,6 +184,18 @@ def test_credentials_are_sent_and_never_told() -> None:
     assert base64.b64decode(seen[1]["authorization"].removeprefix("Basic ")) == b"u:s3cret-pass"
 
 
+@pytest.mark.parametrize("status", [200, 400, 422, 503])
+def test_a_secret_in_an_error_is_redacted_whatever_the_status(status: int) -> None:
+    """Some gateways report an error with status 200, and quote the request in it."""
+
+    async def quote_token(request: Request) -> HttpResponse:
+        return HttpResponse.from_json({"status": "error", "error": request.headers["authorization"]}, status=status)
+
+    failure = reached(quote_token, ServerAccess(url="", bearer=SecretRef(env="TOKEN")), variables={"TOKEN": "sesame-open"})
+    assert "[secret]" in failure.cause
+    assert "sesame-open" not in failure.cause
+
+
 def test_a_secret_may_lie_in_a_file_beside_the_document(tmp_path: Path) -> None:
     """A file's last line feed is not of the secret."""
     (tmp_path / "token").write_text("from-a-file\n", encoding="utf-8")

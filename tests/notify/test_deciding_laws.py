@@ -67,9 +67,7 @@ def test_deciding_again_adds_nothing(lived: Any) -> None:
         again = decide_notifications(
             invocation, results, history=world.history, deliveries=world.told, routing=world.routing, now=START + 30 * DAY
         )
-        # Known gap: a branch failure that main's open thread covered is reported if it is sent again after main recovered.
-        on_main = invocation.subject["branch"] == "main"
-        assert [(one.key, one.reason) for one in again if on_main or one.occasion != "first-failure"] == []
+        assert [(one.key, one.reason) for one in again] == []
 
 
 @LAW

@@ -105,6 +105,7 @@ def test_init_says_which_nights_could_not_run(own_state: Path, capsys: pytest.Ca
         ("git@github.com:acme/mesh.git", False),
         ("https://github.com/acme/mesh", False),
         ("https://acme.ghe.com/acme/mesh", False),
+        ("https://mygithub.com/acme/mesh", True),
         ("../mesh.git", False),
         ("/srv/mesh.git", False),
     ],

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
 from math import floor, inf
-from typing import Final
+from typing import Final, assert_never
 
 from meshkit_chaos.bisect.commit_range import GOOD, CommitSet, iter_positions
 from meshkit_chaos.bisect.commit_run_results import ObjectiveResult
@@ -39,8 +39,10 @@ def describe_outcome(search: CulpritSearch, state: SearchState) -> str:
             )
         case "good-fails-too":
             return f"The good build now fails just as often, so none of these commits caused the failure {certain}"
-        case _:
+        case "not-reproduced" | "unfinished":
             return f"The search is not finished. Remaining suspects: {_describe_commits(search, commits)} {certain}"
+        case _:
+            assert_never(state.outcome)
 
 
 def collect_search_notes(search: CulpritSearch, state: SearchState) -> Iterator[str]:

@@ -10,7 +10,7 @@ import json
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any, Final, cast
+from typing import Any, Final, assert_never, cast
 
 from meshkit_chaos import promql
 from meshkit_chaos.campaign.scenario_tests import ScenarioTestResult, run_scenario_test
@@ -258,5 +258,7 @@ def _good_and_bad_values(band: Band) -> tuple[float, float]:
             return (
                 threshold / 2 if threshold > 0 else threshold - margin if band.comparison == "<" or threshold < 0 else threshold
             ), threshold + margin
-        case _:
+        case ">" | ">=":
             return threshold + margin, (0.0 if threshold > 0 else threshold - margin)
+        case _:
+            assert_never(band.comparison)

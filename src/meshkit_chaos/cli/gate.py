@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import os
-import sys
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -13,7 +11,7 @@ from meshkit_chaos.cli.command_group import CommandGroup
 from meshkit_chaos.cli.gate_options import LOG, POLICY_REF, SIGNERS
 from meshkit_chaos.cli.gate_override import override_command, revoke_command
 from meshkit_chaos.cli.history_options import HISTORY, add_history_options
-from meshkit_chaos.cli.options import FORMAT, format_json, parse_duration_option, parse_key_values
+from meshkit_chaos.cli.options import FORMAT, format_json, parse_duration_option, parse_key_values, should_use_colour
 from meshkit_chaos.clock import SystemClock, format_iso
 from meshkit_chaos.errors import UsageError
 from meshkit_chaos.gate.input_files import build_scenario_sources, read_policy
@@ -144,12 +142,7 @@ def _print_decision(decision: Decision, output_format: str) -> None:
         case _:
             from meshkit_chaos.report.gate_text import decision_text  # noqa: PLC0415  # start-up time
 
-            click.echo(decision_text(decision, colour=sys.stdout.isatty() and not _is_colour_disabled()), nl=False)
-
-
-def _is_colour_disabled() -> bool:
-    """Return whether the NO_COLOR environment variable is set."""
-    return bool(os.environ.get("NO_COLOR"))
+            click.echo(decision_text(decision, colour=should_use_colour()), nl=False)
 
 
 @gate_command.command("backtest", epilog="Example: meshkit-chaos gate backtest --history chaos-history --last 90d")

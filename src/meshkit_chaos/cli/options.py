@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import json
+import os
+import sys
 from collections.abc import Sequence
 from functools import partial
 from pathlib import Path
@@ -136,3 +138,8 @@ OUT = partial(
     show_default=True,
     help="The directory for builds, runs and the result.",
 )
+
+
+def should_use_colour() -> bool:
+    """Return whether stdout is a terminal that supports colour, and NO_COLOR is not set."""
+    return sys.stdout.isatty() and not os.environ.get("NO_COLOR") and os.environ.get("TERM") != "dumb"

@@ -8,6 +8,7 @@ import sys
 
 import click
 
+from meshkit_chaos.cli.options import should_use_colour
 from meshkit_chaos.execution.reports import ReportedResults
 from meshkit_chaos.judge.exit_code import exit_code
 from meshkit_chaos.logs import logger
@@ -25,8 +26,3 @@ def print_verdict(reported: ReportedResults, *, output_format: str) -> int:
         if not isinstance(error, BrokenPipeError):
             logger.warning(f"the verdict could not be printed: {error.strerror}")
     return exit_code(results.verdict)
-
-
-def should_use_colour() -> bool:
-    """Return whether stdout is a terminal that supports colour, and NO_COLOR is not set."""
-    return sys.stdout.isatty() and not os.environ.get("NO_COLOR") and os.environ.get("TERM") != "dumb"

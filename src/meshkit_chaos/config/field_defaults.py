@@ -82,4 +82,6 @@ def to_yaml_value(default: object) -> object:
             return str(default)
         case tuple():
             return list(default)
+        case _:
+            pass
     return default

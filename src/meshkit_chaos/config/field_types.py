@@ -296,4 +296,6 @@ def format_flow_yaml(value: object) -> str:
             return "[" + ", ".join(format_flow_yaml(item) for item in value) + "]"
         case bool():
             return str(value).lower()
+        case _:
+            pass
     return str(value)

@@ -143,6 +143,8 @@ class _SchemaBuilder:
                 return core.tagged_union_schema(variants, choose, custom_error_type=error, custom_error_message=message)
             case marks.Tag():
                 return self._annotated_schema(kind, metadata[:-1])
+            case _:
+                pass
         return self._apply_annotation(self._annotated_schema(kind, metadata[:-1]), metadata[-1])
 
     def _apply_annotation(self, inner: Any, mark: object) -> Any:
@@ -158,6 +160,8 @@ class _SchemaBuilder:
                 return core.no_info_after_validator_function(read, inner)
             case marks.SiblingValidator(compare):
                 return core.with_info_after_validator_function(lambda value, info: compare(value, info.data), inner)
+            case _:
+                pass
         raise TypeError(f"{mark!r} is no mark of the grammar; take it from {marks.__name__}")
 
     def _model_reference(self, model: Any) -> Any:

@@ -155,6 +155,8 @@ def _describe_error(error: Mapping[str, Any], *, model: type[StrictModel], sugge
                 else ""
             )
             return f"{error['msg']}; got {describe_value(value)}{keys}", ""
+        case _:
+            pass
     if kind in _EXPECTED_TYPE_NAMES:
         return f"expected {_EXPECTED_TYPE_NAMES[kind]}, got {describe_value(value)}", _wrong_type_hint(kind, value)
     if "said" in context:
@@ -173,6 +175,8 @@ def _describe_limit_error(kind: str, name: str, context: Mapping[str, Any], valu
             return f"{name!r} is {value}; expected at least {context.get('ge')}", ""
         case "less_than_equal":
             return f"{name!r} is {value}; expected at most {context.get('le')}", ""
+        case _:
+            pass
     return None
 
 

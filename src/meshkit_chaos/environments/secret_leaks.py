@@ -55,6 +55,8 @@ def _redact_nested(value: Any, redactor: Redactor) -> Any:
             }
         case list() | tuple():
             return [_redact_nested(item, redactor) for item in value]
+        case _:
+            pass
     return value
 
 

@@ -21,8 +21,6 @@ from meshkit_chaos.report.markdown_summary import render_summary
 from meshkit_chaos.report.report_data import InvocationReport, RunReport, build_run_report, run_durations
 from meshkit_chaos.report.verdict_json import encode_verdict
 
-REPORT_FILES = ("verdict.json", "junit.xml", "summary.md", "report.html")
-
 
 def build_report_renderers(results: Results, *, recover_command: str) -> dict[str, Callable[[], bytes]]:
     """Return a function that renders each report, by file name. Data is only computed when a report needs it."""

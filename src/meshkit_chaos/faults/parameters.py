@@ -9,7 +9,7 @@ from __future__ import annotations
 import re
 from collections.abc import Callable
 from dataclasses import dataclass
-from typing import Final, Literal
+from typing import Final, Literal, assert_never
 
 from meshkit_chaos.slo import Duration, Ratio
 
@@ -182,8 +182,10 @@ class Parameter:
                 return self.choices[int(number)]
             case "flag":
                 return "true" if number else "false"
-            case _:
+            case "integer" | "number" | "port" | "names" | "lever" | "program" | "pattern":
                 return f"{number:g}"
+            case _:
+                assert_never(self.type)
 
     def between(self, first: ParameterValue, last: ParameterValue, share: float) -> ParameterValue:
         """Interpolate linearly between two values, with ``share`` from 0 to 1, and return the result as written in YAML."""

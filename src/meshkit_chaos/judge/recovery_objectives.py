@@ -10,7 +10,7 @@ import math
 import re
 from collections.abc import Sequence
 from dataclasses import replace
-from typing import Final
+from typing import Final, assert_never
 
 from msgspec import structs
 
@@ -325,8 +325,10 @@ def _describe_unbounded_recovery(name: str, origin: Origin, answer: MeasuredInte
                 f"{name} took {more} to recover after {origin.name}; the exact time is unknown, because later samples are "
                 f"unusable ({limit})"
             )
-        case _:
+        case "" | "short":
             return f"{name} was not observed for long enough after {origin.name}: it took {more} to recover ({limit})"
+        case _:
+            assert_never(answer.censored)
 
 
 def _describe_recovery_by_revert(record: Record, origin: Origin, measurement: Measurement, readings: Sequence[Reading]) -> str:

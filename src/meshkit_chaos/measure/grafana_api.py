@@ -143,7 +143,7 @@ class GrafanaQuery:
         try:
             found = parse_frames(body, expression=expression, window=window)
         except UnusableResponse as error:
-            return RequestFailure(cause=self._session.sanitize_all([str(error)])[0], final=True)
+            return RequestFailure(cause=self._session.sanitize(str(error)), final=True)
         return FetchResult(
             series=found.series,
             warnings=self._session.sanitize_all(list(found.warnings)),

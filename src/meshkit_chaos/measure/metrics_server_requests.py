@@ -87,10 +87,10 @@ class ServerSession:
         except (httpx2.ConnectError, httpx2.ProxyError) as connect_error:
             hint = f" ({PROXY_HINT})" if trace.proxy else ""
             return RequestFailure(
-                cause=trace.describe_failure(connect_error, self._sanitize(_describe_error(connect_error))) + hint
+                cause=trace.describe_failure(connect_error, self.sanitize(_describe_error(connect_error))) + hint
             )
         except Exception as error:  # noqa: BLE001  # any error is a failed request
-            return RequestFailure(cause=f"the connection failed: {self._sanitize(_describe_error(error))}")
+            return RequestFailure(cause=f"the connection failed: {self.sanitize(_describe_error(error))}")
 
     async def _send(self, request: httpx2.Request) -> _Reply | RequestFailure:
         """Send a request and read the response up to the size limit. An error status becomes a ``RequestFailure``."""
@@ -107,7 +107,7 @@ class ServerSession:
             return _Reply(body.getvalue(), response.headers.get("date", ""))
         status = response.status_code
         return RequestFailure(
-            cause=f"responded with status {status}: {self._sanitize(_extract_error_message(body.getvalue()))}"
+            cause=f"responded with status {status}: {self.sanitize(_extract_error_message(body.getvalue()))}"
             + (f" ({PROXY_HINT})" if status == 407 else ""),
             wait=self._parse_retry_after(response.headers.get("retry-after", "")),
             final=status in _PERMANENT_STATUSES,
@@ -118,14 +118,14 @@ class ServerSession:
         seconds = retry_after_seconds(header, self._clock)
         return None if seconds is None else Duration.of_seconds(min(seconds, _MAX_RETRY_AFTER_S))
 
-    def _sanitize(self, text: str) -> str:
+    def sanitize(self, text: str) -> str:
         """Return a server's message on one line, truncated and with secrets redacted."""
         plain = " ".join(self._server.secrets.redact(text).split())
         return plain if len(plain) <= _MAX_QUOTE_LENGTH else plain[: _MAX_QUOTE_LENGTH - 1] + "…"
 
     def sanitize_all(self, texts: list[str]) -> tuple[str, ...]:
         """Return a server's messages, each on one line, truncated and with secrets redacted."""
-        return tuple(self._sanitize(text) for text in texts)
+        return tuple(self.sanitize(text) for text in texts)
 
 
 _HEADERS: Final = {"Accept": "application/json"}

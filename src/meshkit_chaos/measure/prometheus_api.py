@@ -66,7 +66,7 @@ class PrometheusApi:
     async def fetch_info(self) -> ServerInfo | RequestFailure:
         """Fetch the server's build information, and return its version and range semantics."""
         answer = await self._session.request("GET", f"{self._prefix}/status/buildinfo")
-        envelope = _decode_envelope(answer)
+        envelope = _decode_envelope(answer, self._session)
         if isinstance(envelope, RequestFailure):
             if isinstance(answer, RequestFailure) and (not answer.final or "status 401" in answer.cause):
                 return answer
@@ -115,7 +115,9 @@ class PrometheusApi:
 
     async def fetch_metric_names(self) -> tuple[str, ...]:
         """Return all metric names on the server; empty if they cannot be fetched."""
-        envelope = _decode_envelope(await self._session.request("GET", f"{self._prefix}/label/{quote('__name__')}/values"))
+        envelope = _decode_envelope(
+            await self._session.request("GET", f"{self._prefix}/label/{quote('__name__')}/values"), self._session
+        )
         if isinstance(envelope, RequestFailure):
             return ()
         try:
@@ -126,10 +128,10 @@ class PrometheusApi:
     async def _query(self, text: str, **params: str) -> _Envelope | RequestFailure:
         """Send an instant query, and return the decoded response or the failure."""
         form = {"query": text, **params, **_PARAMETERS[self._flavour]}
-        return _decode_envelope(await self._session.request("POST", f"{self._prefix}/query", form=form))
+        return _decode_envelope(await self._session.request("POST", f"{self._prefix}/query", form=form), self._session)
 
 
-def _decode_envelope(response: bytes | RequestFailure) -> _Envelope | RequestFailure:
+def _decode_envelope(response: bytes | RequestFailure, session: ServerSession) -> _Envelope | RequestFailure:
     """Decode a Prometheus API response. An invalid body or an error status becomes a ``RequestFailure``."""
     if isinstance(response, RequestFailure):
         return response
@@ -138,7 +140,7 @@ def _decode_envelope(response: bytes | RequestFailure) -> _Envelope | RequestFai
     except DECODE_ERRORS as error:
         return RequestFailure(cause=f"the response is truncated, or is not from the Prometheus API: {error}")
     if envelope.status != "success":
-        return RequestFailure(cause=f"responded with an error: {envelope.error or envelope.status}")
+        return RequestFailure(cause=f"responded with an error: {session.sanitize(envelope.error or envelope.status)}")
     return envelope
 
 

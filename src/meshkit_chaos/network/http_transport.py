@@ -97,6 +97,8 @@ class _Stream(httpcore2.AsyncNetworkStream):
                 return socket
             case "is_readable":  # between requests, this means that the peer closed it
                 return self._reader.at_eof() or socket is None or _is_readable(socket)
+            case _:
+                pass
         return None
 
 

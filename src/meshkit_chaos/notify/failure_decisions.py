@@ -159,14 +159,14 @@ def _assign_to_threads(
     """Split an invocation's failures into those that a thread already reports, those that join one, and new ones.
 
     The first two groups are keyed by thread. On a branch that is reported together with others, a cause is not new if any
-    branch has an open thread about it. A tag is a release, so its failure is always reported.
+    branch had an open thread about it when it occurred. A tag is a release, so its failure is always reported.
     """
     ongoing: dict[str, list[Occurrence]] = {}
     joining: dict[str, list[Occurrence]] = {}
     fresh: list[Occurrence] = []
     threads = [thread for _, thread in sorted(view.branch_threads.items()) if thread.open and thread.members]
     shared = view.branch == OTHER_BRANCHES and "tag" not in view.past.invocation.subject
-    elsewhere = [one for one in view.threads.values() if one.open] if shared else []
+    elsewhere = view.cause_threads.values() if shared else ()
     for occurrence in view.occurrences:
         holder = next((thread for thread in threads if thread.reports_cause(occurrence.cause)), None)
         if holder is not None and holder.storm_cause is None and _is_first_on_tag(view, occurrence):
@@ -175,7 +175,7 @@ def _assign_to_threads(
             joining.setdefault(holder.key, []).append(occurrence)
         elif holder is not None:
             ongoing.setdefault(holder.key, []).append(occurrence)
-        elif any(thread.reports_cause(occurrence.cause) for thread in elsewhere):
+        elif any(thread.reported_until_after(occurrence.cause, occurrence.result.at) for thread in elsewhere):
             continue
         elif occurrence.cause not in view.known and not occurrence.quiet(view.routing.rules.unproven_after):
             other = next(

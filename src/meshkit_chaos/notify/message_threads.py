@@ -121,6 +121,16 @@ class Thread:
         alike = self.causes_by_scenario.get((cause.scenario, cause.environment_class), ())
         return cause in alike or (cause.kind in UNPROVEN_KINDS and any(one.kind in UNPROVEN_KINDS for one in alike))
 
+    def reported_until_after(self, cause: Cause, at: int) -> bool:
+        """Return whether an episode reported a failure cause and is still open, or ended after ``at`` (wall-clock ns)."""
+        if self.open and self.reports_cause(cause):
+            return True
+        ended = {one.action.episode for one in self.deliveries if one.action.occasion == "recovered" and one.action.at > at}
+        return any(
+            Thread(self.key, tuple(one for one in self.deliveries if one.action.episode == episode)).reports_cause(cause)
+            for episode in ended
+        )
+
     def next_due(self, interval: Duration) -> int:
         """Return when the next reminder may be sent, in wall-clock ns. An undeliverable message does not delay it."""
         if self.waiting:

@@ -6,6 +6,7 @@ A wait for a condition that only a fault would cause continues after its timeout
 from __future__ import annotations
 
 from collections.abc import Iterator
+from typing import assert_never
 
 from msgspec import structs
 
@@ -33,6 +34,10 @@ def _to_control_node(node: Node, plan: Plan) -> Node:
             return HoldNode(id=node.id, after=node.after, lasting=Duration(0))
         case UntilNode():
             return structs.replace(node, or_go_on=True)
+        case HoldNode() | OmittedFaultNode():
+            pass
+        case _:
+            assert_never(node)
     return node
 
 

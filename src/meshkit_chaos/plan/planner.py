@@ -2,12 +2,22 @@
 
 from __future__ import annotations
 
-from typing import Final
+from typing import Final, assert_never
 
 from meshkit_chaos.errors import CannotRun
 from meshkit_chaos.plan.feasibility import find_plan_rejections, sample_lag
 from meshkit_chaos.plan.injection_offset import seeded_injection_offset
-from meshkit_chaos.plan.plan_graph import Capabilities, HoldNode, InjectNode, Node, Plan, RevertNode, UntilNode
+from meshkit_chaos.plan.plan_graph import (
+    AdjustNode,
+    Capabilities,
+    HoldNode,
+    InjectNode,
+    Node,
+    OmittedFaultNode,
+    Plan,
+    RevertNode,
+    UntilNode,
+)
 from meshkit_chaos.plan.step_compiler import compile_steps
 from meshkit_chaos.plan.target_selection import blast_limit
 from meshkit_chaos.scenario.environment import EnvironmentDescription
@@ -130,7 +140,9 @@ def _worst_case_times(nodes: tuple[Node, ...], environment: EnvironmentDescripti
                 duration_ns = node.lasting.ns
             case UntilNode():
                 duration_ns = (node.timeout + sample_lag(environment) + _slow_server_allowance(environment)).ns
-            case _:
+            case InjectNode() | RevertNode() | AdjustNode() | OmittedFaultNode():
                 duration_ns = action_ns
+            case _:
+                assert_never(node)
         ends[node.id] = starts[node.id] + duration_ns
     return starts, ends

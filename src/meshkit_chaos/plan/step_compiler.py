@@ -9,6 +9,7 @@ from __future__ import annotations
 import hashlib
 from collections.abc import Iterable
 from dataclasses import dataclass, field
+from typing import assert_never
 
 from msgspec import structs
 
@@ -42,6 +43,10 @@ def fault_steps(steps: Iterable[Step]) -> Iterable[FaultStep]:
                     yield from fault_steps(branch)
             case RepeatStep():
                 yield from fault_steps(step.steps)
+            case WaitStep() | UntilStep() | RevertStep():
+                pass
+            case _:
+                assert_never(step)
 
 
 def compile_steps(steps: tuple[Step, ...], *, members: tuple[str, ...] = (), seed: int = 0) -> tuple[Node, ...]:

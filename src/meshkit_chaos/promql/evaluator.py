@@ -286,6 +286,8 @@ class _Evaluation:
             case "histogram_quantile":
                 above = float if self._corrections is None else self._corrections.overflow_quantile
                 return histogram_quantile(self.number(node.args[0], at_ns), self.eval_vector(node.args[1], at_ns), above=above)
+            case _:
+                pass
         samples = self.eval_vector(node.args[0], at_ns)
         if node.function in MATHS_FUNCTIONS or node.function in DATE_FUNCTIONS:
             change = MATHS.get(node.function) or partial(date_field, node.function)

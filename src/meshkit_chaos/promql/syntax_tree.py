@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from dataclasses import dataclass, field
-from typing import Literal
+from typing import Literal, assert_never
 
 from msgspec import Struct
 
@@ -163,8 +163,10 @@ def children(node: Node) -> tuple[Node, ...]:
             return (node.body,) if node.parameter is None else (node.parameter, node.body)
         case Call():
             return node.args
-        case _:
+        case Selector() | Number() | Text():
             return ()
+        case _:
+            assert_never(node)
 
 
 def walk(node: Node) -> Iterator[Node]:
@@ -187,6 +189,8 @@ def referenced_names(query: Query) -> frozenset[str]:
                 found |= set(node.labels)
             case Binary():
                 found |= {*node.matching.labels, *node.matching.include}
+            case _:
+                pass
     return frozenset(found)
 
 

@@ -165,6 +165,8 @@ class _JournalFollower:
                 self._taken_over = True
             case ev.TeardownDone() | ev.EnvironmentVerified():
                 self._undone = self._taken_over
+            case _:
+                pass
 
     def close(self) -> None:
         if self._watchdog is not None:

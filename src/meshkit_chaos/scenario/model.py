@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Literal
+from typing import Literal, assert_never
 
 from msgspec import Struct
 
@@ -220,6 +220,10 @@ def contains_fault(step: Step) -> bool:
             return any(contains_fault(child) for branch in step.branches for child in branch)
         case RepeatStep():
             return any(map(contains_fault, step.steps))
+        case FaultStep() | WaitStep() | UntilStep() | RevertStep():
+            pass
+        case _:
+            assert_never(step)
     return isinstance(step, FaultStep)
 
 

@@ -170,6 +170,8 @@ def _format_target_value(key: str, value: str) -> str:
             return str(Ratio.parse(value))
         case "names":
             return "[" + ", ".join(quote_if_needed(name.strip()) for name in value.split(",")) + "]"
+        case _:
+            pass
     return quote_if_needed(value)
 
 

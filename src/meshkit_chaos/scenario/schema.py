@@ -27,7 +27,7 @@ _MODELS: Final[dict[str, type[StrictModel]]] = {
     "tests": TestsText,
 }
 _ANNOTATION_KEYWORDS: Final = ("description", "examples", "default")
-_CHECK_MODELS: Final = ("CheckText", "ProbeText", "ReadyText", "SightingText")
+_CHECK_MODELS: Final = ("CheckText", "DrainText", "ProbeText", "ReadyText", "SightingText")
 
 
 def _definition_name(model: str) -> str:

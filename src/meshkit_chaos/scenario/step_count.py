@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from typing import Final
+from typing import Final, assert_never
 
-from meshkit_chaos.scenario.model import FaultStep, ParallelStep, Ramp, RepeatStep, Step
+from meshkit_chaos.scenario.model import FaultStep, ParallelStep, Ramp, RepeatStep, RevertStep, Step, UntilStep, WaitStep
 
 MAX_STEPS: Final = 2000
 """A longer plan would be possible, but too long for anyone to read."""
@@ -21,6 +21,8 @@ def count_expanded_steps(steps: tuple[Step, ...]) -> int:
                 total += sum(count_expanded_steps(branch) for branch in step.branches)
             case FaultStep(ramp=Ramp(steps=ramp_steps)):
                 total += 1 + ramp_steps
-            case _:
+            case FaultStep() | WaitStep() | UntilStep() | RevertStep():
                 total += 1
+            case _:
+                assert_never(step)
     return total

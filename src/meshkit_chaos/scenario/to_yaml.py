@@ -32,7 +32,7 @@ from meshkit_chaos.scenario.model import (
     UntilStep,
     WaitStep,
 )
-from meshkit_chaos.slo import Check, Duration, HttpCheck, Indicator, Objective, Probe, Ratio, TcpCheck
+from meshkit_chaos.slo import Check, CommandCheck, Duration, HttpCheck, Indicator, Objective, Probe, Ratio, TcpCheck
 
 _LINE_WIDTH: Final = 110
 _ZERO_DURATION: Final = Duration(0)
@@ -100,6 +100,10 @@ def _awaited_indicators(steps: tuple[Step, ...]) -> Iterator[str]:
                     yield from _awaited_indicators(branch)
             case RepeatStep():
                 yield from _awaited_indicators(step.steps)
+            case WaitStep() | RevertStep():
+                pass
+            case _:
+                assert_never(step)
 
 
 def _dump_scenario(scenario: Scenario) -> YamlMapping:
@@ -174,8 +178,10 @@ def _dump_check(check: Check) -> YamlMapping:
                 False, binary=check.binary
             )
             return {"tcp": {"address": check.address} | exchange}
-        case _:
+        case CommandCheck():
             return {"command": list(check.argv)}
+        case _:
+            assert_never(check)
 
 
 def _dump_scalar(value: str | float | bool | None) -> str | float | int | bool | None:

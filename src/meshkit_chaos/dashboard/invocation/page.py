@@ -152,7 +152,7 @@ def _build_objective_row(objective: PastObjective) -> ObjectiveRow:
     took = ""
     if objective.lo is not None:
         took = format_measured_time(objective.lo, objective.hi)
-        took += f" , limit {format_duration(objective.limit)}" if objective.limit is not None else ""
+        took += f", limit {format_duration(objective.limit)}" if objective.limit is not None else ""
     return ObjectiveRow(
         name=objective.name,
         verdict=objective.verdict,

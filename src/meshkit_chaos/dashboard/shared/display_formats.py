@@ -62,7 +62,7 @@ def format_time_suffix(cell: ResultCell) -> str:
     if cell.lo is None:
         return ""
     took = format_measured_time(cell.lo, cell.hi)
-    return f"; {cell.slowest} took {took}" + (f" , limit {format_duration(cell.limit)}" if cell.limit is not None else "")
+    return f"; {cell.slowest} took {took}" + (f", limit {format_duration(cell.limit)}" if cell.limit is not None else "")
 
 
 def format_build_name(subject: Mapping[str, str]) -> str:

@@ -31,4 +31,4 @@ class Channel(Struct, frozen=True, kw_only=True):
 
         Raises CannotRun if a secret, a certificate or the repository is missing.
         """
-        raise NotImplementedError
+        raise NotImplementedError  # every channel overrides this; a msgspec Struct cannot be an abstract base class

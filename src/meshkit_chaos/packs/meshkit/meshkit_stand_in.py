@@ -185,6 +185,8 @@ def exported(instrument: str) -> str:
             return instrument
         case "dots":
             return instrument.replace("_", ".")
+        case _:
+            pass
     return instrument + (f"_{unit}" if unit else "") + ("_total" if kind == "counter" else "")
 
 

@@ -165,7 +165,7 @@ def _parse_composite_action(root: YamlNode) -> Job:
 _ORIGIN_HOST: Final = re.compile(
     r'^\[remote "origin"\][^\[]*?^\s*url\s*=\s*(?:\w+://)?(?:[^@/\s]*@)?(?P<host>\w[\w-]*\.[\w.-]+)[:/]', re.MULTILINE
 )
-_GITHUB_HOSTS: Final = ("github.com", ".github.com", ".ghe.com")
+_GITHUB_HOSTS: Final = (".github.com", ".ghe.com")
 
 
 def _self_hosted_origin(folder: Path) -> str:
@@ -173,4 +173,4 @@ def _self_hosted_origin(folder: Path) -> str:
     config = folder / ".git/config"
     found = _ORIGIN_HOST.search(config.read_text(encoding="utf-8", errors="replace")) if config.is_file() else None
     host = found["host"].lower() if found else ""
-    return "" if host.endswith(_GITHUB_HOSTS) else host
+    return "" if f".{host}".endswith(_GITHUB_HOSTS) else host

@@ -70,3 +70,5 @@ def _find_secret_references(value: object) -> Iterator[SecretRef | SecretSource]
         case tuple():
             for child in value:
                 yield from _find_secret_references(child)
+        case _:
+            pass

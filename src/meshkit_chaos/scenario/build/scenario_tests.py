@@ -147,6 +147,8 @@ def _affected_names(text: WindowText) -> tuple[str, ...]:
             return tuple(text.members or ())
         case ProbesWindowText():
             return tuple(text.probes or ())
+        case _:
+            pass
     return ()
 
 

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from itertools import dropwhile, islice
-from typing import Final
+from typing import Final, assert_never
 
 from meshkit_chaos.config.problem_collector import Location
 from meshkit_chaos.faults import CATALOGUE, names_in
@@ -73,6 +73,10 @@ def _takes_time(step: Step) -> bool:
             return any(_takes_time(child) for branch in step.branches for child in branch)
         case RepeatStep():
             return step.every + step.jitter > Duration(0) or any(map(_takes_time, step.steps))
+        case FaultStep() | UntilStep() | RevertStep():
+            pass
+        case _:
+            assert_never(step)
     return isinstance(step, UntilStep)
 
 
@@ -110,6 +114,10 @@ def _may_hold_fault(step: Step, reverted: frozenset[str], *, after_fault: bool =
         case RepeatStep():
             pauses = step.every > Duration(0) or step.jitter > Duration(0)
             return pauses or any(_may_hold_fault(child, reverted, after_fault=True) for child in step.steps)
+        case WaitStep() | UntilStep() | RevertStep():
+            pass
+        case _:
+            assert_never(step)
     return not isinstance(step, RevertStep)
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import math
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
+from typing import assert_never
 
 from meshkit_chaos.config.problem_collector import Location
 from meshkit_chaos.faults import CATALOGUE
@@ -20,6 +21,7 @@ from meshkit_chaos.scenario.model import (
     Scenario,
     Step,
     Target,
+    UntilStep,
     WaitStep,
 )
 from meshkit_chaos.slo import Duration
@@ -86,6 +88,10 @@ class _RevertChecker:
                 once = self.check_steps(step.steps, active)
                 # A fault that the first repetition reverted is no longer active in the second.
                 return self.check_steps(step.steps, once) if step.times > 1 and once != active else once
+            case WaitStep() | UntilStep():
+                pass
+            case _:
+                assert_never(step)
         return active
 
     def report_invalid_revert(self, step: RevertStep, active: frozenset[str]) -> None:
@@ -264,6 +270,10 @@ def _peak_target_count(steps: tuple[Step, ...], active: dict[str, int], count_ta
                 added = sum(active.values()) - before_it  # each repetition adds as many as the first
                 peak = max(peak, once, once + added * (step.times - 1))
                 active[step.id] = added * (step.times - 1)
+            case WaitStep() | UntilStep():
+                pass
+            case _:
+                assert_never(step)
     return peak
 
 
@@ -319,4 +329,8 @@ def _min_steps_duration(steps: tuple[Step, ...]) -> Duration:
                 total += once + max(once, step.every) * (step.times - 1)
             case ParallelStep():
                 total += max((_min_steps_duration(branch) for branch in step.branches), default=Duration(0))
+            case UntilStep() | RevertStep():
+                pass
+            case _:
+                assert_never(step)
     return total

@@ -7,7 +7,7 @@ and memory, and always uses all of a limited resource.
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
-from typing import Final, Literal
+from typing import Final, Literal, assert_never
 
 from meshkit_chaos.environments.kinds.simulated.certificates import handshake_figures
 from meshkit_chaos.faults import (
@@ -78,8 +78,10 @@ def simulated_figures(condition: Condition) -> Mapping[Figure, float]:
             }
         case OtherCertificate():
             return handshake_figures(condition)
-        case _:
+        case ProcessHit() | NamedLever():
             return {}
+        case _:
+            assert_never(condition)
 
 
 def request_delay_s(conditions: Iterable[Condition]) -> float:

@@ -137,6 +137,8 @@ class SimulatedEnvironment:
                 await asyncio.Event().wait()
             case "lies":
                 return
+            case _:
+                pass
         self.mesh.change(call, self._clock.monotonic_ns())
         if isinstance(call, Start | Join):
             await asyncio.sleep(self.mesh.rejoin_ns / 1e9)

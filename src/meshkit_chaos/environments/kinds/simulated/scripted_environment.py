@@ -88,6 +88,8 @@ class ScriptedEnvironment(SimulatedEnvironment):
             case ev.RevertDone(node=node):
                 self._marks["revert"] = entry.t
                 self._held.pop(node, None)
+            case _:
+                pass
 
     def _extend_windows_by_lease(self, injected_at: int) -> None:
         """Extend the world's lease-dependent outage windows by the lease time that remains at the first injection."""

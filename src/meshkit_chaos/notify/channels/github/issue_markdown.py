@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Sequence
-from typing import Final
+from typing import Final, assert_never
 
 from meshkit_chaos.notify.ticket_text import TextBlock, TextSpan, fit_blocks
 from meshkit_chaos.report.text_escaping import escape_markdown, escape_unprintable, one_line
@@ -55,8 +55,10 @@ def _render_block(block: TextBlock) -> str:
             return _render_code_block(block.spans[0].text)
         case "hidden":
             return block.spans[0].text
-        case _:
+        case "paragraph" | "line":
             return text
+        case _:
+            assert_never(block.kind)
 
 
 def _render_span(span: TextSpan) -> str:

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterator, Sequence
-from typing import Any, Final
+from typing import Any, Final, assert_never
 
 from meshkit_chaos.notify.ticket_text import TextBlock, TextSpan, fit_blocks
 from meshkit_chaos.report.text_escaping import escape_unprintable
@@ -63,8 +63,10 @@ def _block_to_node(block: TextBlock) -> Node:
         case "code":
             text = escape_unprintable(block.spans[0].text)
             return {"type": "codeBlock", "attrs": {}, "content": [{"type": "text", "text": text}] if text else []}
-        case _:
+        case "paragraph" | "line" | "hidden":
             return {"type": "paragraph", "content": _inline_nodes(block)}
+        case _:
+            assert_never(block.kind)
 
 
 def _inline_nodes(block: TextBlock) -> list[Node]:

@@ -107,6 +107,8 @@ class TokenEndpoint:
                 return token
             case {"error": str()}:
                 return self._interpret_error(reply)
+            case _:
+                pass
         if reply.is_html_page():
             return RetryLater(why=self._exchange.describe_unexpected(reply, "`access_token`"))
         return RetryLater(why=f"responded with status {reply.status} without a usable `access_token`")
@@ -122,4 +124,6 @@ class TokenEndpoint:
                     if code in _TEMPORARY_ERRORS
                     else Rejected(why=why, hint=_HINTS.get(code, _GENERAL_HINT))
                 )
+            case _:
+                pass
         return Rejected(why=f"responded with status {reply.status}: {self._exchange.error_text(reply)}", hint=_GENERAL_HINT)
