@@ -3,6 +3,7 @@
 import asyncio
 import json
 import logging
+import threading
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
@@ -66,6 +67,29 @@ def test_a_mistake_raises_its_own_error(arguments, options, error):
         api.run(*arguments, **options)
     assert str(raised.value) == raised.value.message != ""
     assert not Path("chaos-results").exists()
+
+
+@pytest.mark.parametrize("subject", ["commit=abc", ["commit=abc"], ("commit", "abc"), 7])
+def test_a_subject_that_is_no_dictionary_is_a_usage_error(subject):
+    """The form of the command line is a natural mistake."""
+    with pytest.raises(api.UsageError):
+        api.check_gate(subject)
+    with pytest.raises(api.UsageError):
+        api.run(subject=subject)
+
+
+def test_the_directory_of_one_run_is_not_reported_as_damaged():
+    """The record is intact, so the error is about the argument."""
+    with pytest.raises(api.UsageError):
+        api.evaluate(next(api.run().directory.rglob("journal.jsonl")).parent)
+
+
+def test_a_run_that_is_cancelled_before_it_starts_does_not_pass():
+    """The worker is stopped before it has installed its signal handlers."""
+    cancel = threading.Event()
+    cancel.set()
+    with pytest.raises(api.CannotRun):
+        api.run(cancel=cancel)
 
 
 def test_it_can_be_called_from_a_thread_and_from_an_event_loop():

@@ -5,8 +5,10 @@ import os
 import signal
 import subprocess
 import sys
+import threading
 import time
 import urllib.request
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
@@ -83,6 +85,17 @@ def test_a_fault_is_rolled_back_whichever_process_is_hit(victim, number, output)
             assert caller.communicate()[0].strip() == output
         wait_for(lambda: answers(environment))
         assert not api.evaluate("out")
+
+
+def test_a_run_in_another_thread_can_be_cancelled():
+    """The fault is rolled back before the call returns, and the run does not pass."""
+    cancel = threading.Event()
+    with api.start_environment("servers.yaml") as environment, ThreadPoolExecutor() as pool:
+        running = pool.submit(api.run, "frozen", file="real.yaml", environment=environment, out="out", cancel=cancel)
+        wait_for(injected)
+        cancel.set()
+        assert running.result().verdict == "inconclusive"
+        assert answers(environment)
 
 
 def test_an_environment_is_torn_down_when_its_caller_is_killed():

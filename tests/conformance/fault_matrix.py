@@ -107,7 +107,8 @@ def alone(among: Iterable[Variant]) -> Iterator[Sequence]:
         yield Sequence(str(one), (one.brief("a"),))
         graded = [parameter for parameter in one.fault.parameters if parameter.has_degrees and parameter.name in one.parameters]
         if one.lasts and graded:
-            end = graded[0].written(graded[0].number(one.parameters[graded[0].name]) / 2)
+            half = graded[0].number(one.parameters[graded[0].name]) / 2
+            end = graded[0].written(half // 1 if graded[0].type == "integer" else half)
             ramp = {"parameter": graded[0].name, "to": int(end) if end.isdecimal() else end, "over": "1s", "steps": 2}
             yield Sequence(f"{one} ramp", (one.step("a", ramp=ramp, hold="1s"),))
 

@@ -56,7 +56,7 @@ def test_nothing_is_proposed_that_is_refused(parameter: object, written: Paramet
         ("disk_fill", "disk-full"),
         ("network-partition", "partition"),
         ("kil", "kill"),
-        ("fd-limit", None),
+        ("xyzzy", None),
     ],
 )
 def test_a_fault_is_known_by_a_word_of_its_name(written: str, kind: str | None) -> None:

@@ -1,4 +1,4 @@
-"""Adding an objective type or a CI platform cannot skip a step without failing one of these tests, or mypy."""
+"""A forgotten step in adding an objective type, a container limit or a CI platform fails one of these tests, or mypy."""
 
 import json
 import re
@@ -12,8 +12,13 @@ import yaml
 from project_sources import shipped
 
 from meshkit_chaos.cli.app import run
+from meshkit_chaos.environments.kinds.compose.limited_resources import RESOURCES
+from meshkit_chaos.environments.kinds.process.conditions.handler_registry import CONDITION_HANDLERS
+from meshkit_chaos.input_files import load_environment_file
 from meshkit_chaos.pipelines.parser import read_definition
 from meshkit_chaos.pipelines.platforms.registry import PLATFORMS
+from meshkit_chaos.scenario.kinds.process.condition_requirements import _REQUIREMENTS
+from meshkit_chaos.scenario.kinds.registry import kind_of
 from meshkit_chaos.scenario.load import load_scenarios
 from meshkit_chaos.scenario.to_yaml import scenario_to_yaml
 from meshkit_chaos.slo import Form
@@ -40,6 +45,46 @@ def test_every_objective_type_is_registered_parsed_evaluated_and_written_back(fo
     assert f"`{form}`" in (ROOT / "docs/glossary.md").read_text()
 
 
+def run_objectives(*objectives):
+    """Run a harmless fault and then a leader kill in the simulator, and return the findings on the objectives by id."""
+    file = yaml.safe_load(Path("chaos-scenarios.yaml").read_text())
+    steps = [
+        {"fault": "cpu-pressure", "id": "harmless", "target": {"role": "leader"}, "with": {"share": "90%"}, "hold": "3s"},
+        {"fault": "kill", "id": "kill", "target": {"role": "leader"}, "hold": "6s"},
+    ]
+    file["scenarios"] = [{"id": "both", "title": "Two faults", "steps": steps, "objectives": list(objectives)}]
+    Path("both.yaml").write_text(yaml.safe_dump(file, sort_keys=False))
+    assert run(["run", "--file", "both.yaml", "--out", "out", "--seed", "1"]) in {0, 1, 2}
+    return {finding["id"]: finding for finding in json.loads(Path("out/verdict.json").read_text())["runs"][0]["findings"]}
+
+
+@pytest.mark.parametrize("form", get_args(Form))
+def test_only_a_recovery_objective_reports_or_takes_over_a_recovery(form, tmp_path, monkeypatch):
+    """A type that measures something else must declare that, or the slow recovery after the kill would go unevaluated."""
+    monkeypatch.chdir(tmp_path)
+    assert run(["init", "--simulated"]) == 0
+    kind = OBJECTIVE_TYPES[form]
+    example = yaml.safe_load(kind.example) | {"id": "it"}
+    if kind.starts_at == "injection":
+        example |= {"after": "kill", "within": "500ms"}
+    found = run_objectives({"converge": "one-leader", "id": "slow", "within": "500ms", "disturbance": "optional"}, example)
+    assert "fail" in {found["slow"]["verdict"], found["it"]["verdict"]}
+    if kind.measures != "recovery":
+        assert (found["slow"]["verdict"], found["it"]["measured"]) == ("fail", None)
+
+
+def test_containers_declare_exactly_the_limits_that_they_can_impose():
+    """An undeclared limit could never be planned, and a limit without a resource would fail in the middle of a run."""
+    path = ROOT / "examples/etcd/etcd-compose.yaml"
+    description = load_environment_file(path)
+    assert set(kind_of(description).supported_conditions(description)) - {"named-lever"} == set(RESOURCES)
+
+
+def test_every_condition_that_processes_declare_has_a_handler():
+    """The two exceptions are actions, which all environment kinds implement with shared code."""
+    assert set(_REQUIREMENTS) - {"hit-process", "named-lever"} == set(CONDITION_HANDLERS)
+
+
 @pytest.mark.parametrize("name", PLATFORMS)
 def test_every_platform_recognises_and_accepts_its_own_pipelines(name, tmp_path, monkeypatch):
     """Every template is used, every generated file belongs to the platform, and the manual names the platform."""
@@ -52,6 +97,7 @@ def test_every_platform_recognises_and_accepts_its_own_pipelines(name, tmp_path,
     files = list(platform.templates.values())
     assert {read_definition(Path(file).read_bytes(), path=file).platform for file in files} == {name}
     assert run(["pipelines", "check", *files]) == 0
+    assert set(map(Path, files)) <= {path for pattern in platform.file_patterns for path in Path().glob(pattern)}
     assert f"pipelines init {name}" in (ROOT / "docs/ci.md").read_text()
 
 

@@ -161,9 +161,6 @@ IMPURE_MODULES = {
     "dashboard/source_factory.py",
     "dashboard/server/startup.py",
     "pipelines/leaked_secrets.py",
-    "pipelines/platforms/azure.py",
-    "pipelines/platforms/github.py",
-    "pipelines/platforms/platform.py",
     "pipelines/setup/clusters.py",
     "pipelines/setup/setup_notes.py",
     "pipelines/setup/requirements.py",
@@ -369,7 +366,7 @@ def test_nothing_names_somebodys_machine() -> None:
 def is_pure(source: Source) -> bool:
     inside = source.name.removeprefix("src/meshkit_chaos/")
     pure = inside.split("/")[0] in PURE_ROOMS or inside in PURE_MODULES or fnmatch(inside, PURE_PATTERN)
-    return pure and inside not in IMPURE_MODULES
+    return pure and inside not in IMPURE_MODULES and not inside.startswith("pipelines/platforms/")
 
 
 def test_pure_rooms_touch_nothing() -> None:

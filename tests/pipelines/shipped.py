@@ -56,8 +56,9 @@ def users_files(settings: PipelineSettings = USERS) -> Mapping[str, str]:
 
 
 def own_files() -> dict[str, str]:
-    """The same files of this repository, as they are there, and its composite action."""
-    return {place: (ROOT / place).read_text(encoding="utf-8") for place in (*users_files(), ACTION)}
+    """This repository's own GitHub and Azure pipelines, and its composite action."""
+    places = [place for platform in ("github", "azure") for place in render_pipeline_files(platform, USERS)]
+    return {place: (ROOT / place).read_text(encoding="utf-8") for place in (*places, ACTION)}
 
 
 def parsed(text: str) -> Any:

@@ -81,13 +81,19 @@ def test_the_example_is_linted_planned_and_listed(installed):
 @pytest.mark.slow
 @pytest.mark.lab
 def test_the_example_runs_notifies_and_passes_the_conformance_kit(installed):
-    """Its records name no module, and are not a pass on a machine that lacks the package."""
+    """Its records name no module, and its verdict is not replaced where the plug-in is missing or broken."""
     for words in (("run", "--out", "out"), ("notify", "send", "out")):
         code, output = chaos(*words, site=[installed])
         assert code == 0, output
     assert json.loads(Path("messages.jsonl").read_text().splitlines()[0])["title"]
     assert not any("chaos_example" in journal.read_text() for journal in Path("out").rglob("*.jsonl"))
-    assert chaos("report", "out")[0] == 2
+    verdict = Path("out/verdict.json").read_bytes()
+    broken = package("import no_such_module", faults=GROUPS["faults"])
+    for words in (("report",), ("judge",), ("history", "import", "--history", "other")):
+        for site in ([], [broken]):
+            code, output = chaos(*words, "out", "--format=json", site=site)
+            assert (code, GROUPS["faults"] in output) == (2, True), output
+    assert Path("out/verdict.json").read_bytes() == verdict
     code, output = chaos("test_conformance.py", site=[installed], module="pytest")
     assert code == 0, output
     assert not servers()

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import threading
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from pathlib import Path
@@ -10,7 +11,7 @@ from pathlib import Path
 from meshkit_chaos.api.jobs import hold_environment, run_job
 from meshkit_chaos.api.results import Environment, GateDecision, Result, ScenarioInfo, to_gate_decision, to_result
 from meshkit_chaos.api.worker import Worker
-from meshkit_chaos.campaign.result_loader import read_results
+from meshkit_chaos.campaign.result_loader import read_results, require_fault_plugins
 from meshkit_chaos.errors import UsageError
 from meshkit_chaos.execution.invocation import MAX_REPEAT, MAX_SEED, RunOptions, TargetOptions, choose_seed
 from meshkit_chaos.execution.reports import ReportedResults
@@ -20,6 +21,7 @@ from meshkit_chaos.gate.release_candidate import Subject
 from meshkit_chaos.gate.release_check import Gate, check_release, file_sha256
 from meshkit_chaos.history.project_history import DEFAULT_HISTORY, HISTORY_VARIABLE
 from meshkit_chaos.input_files import POLICY, SCENARIOS, load_checked_scenarios, load_scenarios_alone
+from meshkit_chaos.journal.store import JOURNAL
 from meshkit_chaos.plan import fault_steps
 from meshkit_chaos.slo import Duration
 
@@ -55,10 +57,12 @@ def run(
     allow_commands: bool = False,
     wait: str = "0s",
     history: StrPath | None = None,
+    cancel: threading.Event | None = None,
 ) -> Result:
     """Run the scenarios with these ids or globs, by default all, as ``meshkit-chaos run`` does.
 
     The faults are injected by a separate process. If this call is interrupted or this process dies, they are rolled back.
+    Setting ``cancel`` does the same from another thread, and the interrupted scenario does not pass.
     A failed scenario is a result, not an exception. Raises ChaosError if nothing could be run.
     """
     for name in scenarios:
@@ -84,7 +88,7 @@ def run(
         out=_path(out),
     )
     with Worker(run_job, target, options) as worker:
-        return worker.receive(Result)
+        return worker.receive(Result, cancel=cancel)
 
 
 def evaluate(directory: StrPath, *, file: StrPath | None = None) -> Result:
@@ -93,7 +97,11 @@ def evaluate(directory: StrPath, *, file: StrPath | None = None) -> Result:
     With ``file``, the thresholds come from that scenario file, and the result is marked as a what-if.
     """
     out = Path(directory)
+    if (out / JOURNAL).is_file():
+        hint = "pass the results directory that contains `runs`; each finding names its run"
+        raise UsageError(f"{out} is the directory of a single run; expected a results directory", hint=hint)
     results = read_results(out, what_if=None if file is None else load_scenarios_alone(Path(file)))
+    require_fault_plugins(results.records)
     report = out / "report.html"
     reports = [("report", str(report))] if report.is_file() and not results.verdict.what_if else []
     return to_result(ReportedResults(out=out, results=results, reports=reports))
@@ -154,7 +162,10 @@ def _path(path: StrPath | None) -> Path | None:
     return None if path is None else Path(path)
 
 
-def _strings(values: Mapping[str, object] | None) -> dict[str, str]:
+def _strings(values: object) -> dict[str, str]:
+    """Return the ``subject`` or ``variables`` argument with its values as text. Raises UsageError."""
+    if not isinstance(values, Mapping | None):
+        raise UsageError(f"got {values!r}; expected a dictionary", hint='write it as {"NAME": "VALUE"}')
     if missing := [name for name, value in (values or {}).items() if value is None]:
         raise UsageError(f"the value of {missing[0]!r} is None; expected text", hint="set a value, or leave the key out")
     return {name: str(value) for name, value in (values or {}).items()}

@@ -12,6 +12,7 @@ import os
 import signal
 import subprocess
 import sys
+import threading
 import traceback
 from collections.abc import Callable
 from dataclasses import dataclass
@@ -24,6 +25,7 @@ from meshkit_chaos.errors import CannotRun, ChaosError
 from meshkit_chaos.logs import logger, redact
 
 T = TypeVar("T")
+_CANCEL_POLL_S: Final = 0.05
 _COMMAND: Final = (sys.executable, "-P", "-m", "meshkit_chaos.api.worker_main")
 
 
@@ -49,9 +51,12 @@ class Worker:
     def __enter__(self) -> Self:
         return self
 
-    def receive(self, kind: type[T]) -> T:
-        """Return the job's value, logging its messages meanwhile. Raises the job's exception."""
-        value = self._next()
+    def receive(self, kind: type[T], *, cancel: threading.Event | None = None) -> T:
+        """Return the job's value, logging its messages meanwhile. Raises the job's exception.
+
+        Once ``cancel`` is set, the job gets SIGTERM.
+        """
+        value = self._next(cancel)
         if value is None:
             raise CannotRun(
                 f"the meshkit-chaos worker process ended unexpectedly, with status {self._process.wait()}",
@@ -75,10 +80,15 @@ class Worker:
         if late and self._answered:
             raise late[0]
 
-    def _next(self) -> object:
+    def _next(self, cancel: threading.Event | None = None) -> object:
         """Return the next value or exception from the worker, or None once it has exited."""
         while True:
             try:
+                if cancel is not None and cancel.is_set():
+                    self._process.terminate()
+                    cancel = None
+                if cancel is not None and not self._connection.poll(_CANCEL_POLL_S):
+                    continue
                 message = self._connection.recv()
             except (EOFError, ConnectionError):
                 return None

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 
@@ -10,7 +10,9 @@ from msgspec import structs
 
 from meshkit_chaos.campaign.invocation_log import InvocationStarted, RunAnnounced, ScenarioRefused, read_invocation_log
 from meshkit_chaos.campaign.scenario_loop import RUNS, control_folder
-from meshkit_chaos.errors import JournalDamaged
+from meshkit_chaos.errors import JournalDamaged, PluginError
+from meshkit_chaos.faults.catalogue import CATALOGUE, plugin_error
+from meshkit_chaos.journal import events as ev
 from meshkit_chaos.journal.record_reader import read_record
 from meshkit_chaos.journal.run_record import Record
 from meshkit_chaos.journal.store import JOURNAL, read_journal
@@ -59,6 +61,19 @@ def read_results(out: Path, *, what_if: ScenarioFile | None = None) -> Results:
         started.invocation, started.scenarios, verdicts, subject=started.subject, controls=controls
     )
     return Results(started=started, verdict=joined, records=records, folders=folders)
+
+
+def require_fault_plugins(records: Iterable[Record | None]) -> None:
+    """Raise PluginError if a run used a fault that is missing or broken here. Call this before storing a verdict.
+
+    Such a run evaluates as inconclusive, which must not replace its real verdict.
+    """
+    for kind in (event.fault for record in records if record is not None for _, event in record.of(ev.FaultIntended)):
+        if kind not in CATALOGUE:
+            raise plugin_error(kind) or PluginError(
+                f"the run used the fault {kind!r}, which is not installed here",
+                hint="install its plug-in, or the version of meshkit-chaos that recorded the run",
+            )
 
 
 def find_dirty_runs(out: Path) -> tuple[Path, ...]:

@@ -7,7 +7,7 @@ from pathlib import Path
 import click
 
 from meshkit_chaos.campaign.invocation_log import LOG
-from meshkit_chaos.campaign.result_loader import read_results
+from meshkit_chaos.campaign.result_loader import read_results, require_fault_plugins
 from meshkit_chaos.campaign.scenario_loop import write_verdict
 from meshkit_chaos.cli.options import FORMAT
 from meshkit_chaos.cli.verdict_output import print_verdict
@@ -45,6 +45,7 @@ def judge_command(place: Path, file: Path | None, form: str) -> int:
     note_results_directory(place)
     if (place / LOG).is_file():
         results = read_results(place, what_if=changed)
+        require_fault_plugins(results.records)
         if not results.verdict.what_if:
             rewrite_verdicts(place, results)
         return print_verdict(ReportedResults(out=place, results=results), output_format=form)
@@ -58,6 +59,7 @@ def _judge_run(run_dir: Path, what_if_file: ScenarioFile | None, output_format: 
     lacks the scenario or changes its steps.
     """
     record = read_record(run_dir)
+    require_fault_plugins([record])
     recorded = record.started.plan.scenario.id if record.started else ""
     scenario = next((item for item in what_if_file.scenarios if item.id == recorded), None) if what_if_file else None
     if what_if_file and scenario is None:

@@ -86,7 +86,7 @@ def _flush_outbox(
     from meshkit_chaos.notify.outbox import Outbox  # noqa: PLC0415  # start-up time
 
     for action in decided.new:
-        logger.info(f"{action.channel}: {action.occasion}: {action.message.title}: {action.reason}")
+        logger.info(f"{action.channel}: {action.occasion}: {action.message.title}\n  why   {action.reason}")
     outbox = Outbox(history.database)
     entries = send_pending(
         history,

@@ -5,7 +5,6 @@ from __future__ import annotations
 import dataclasses
 import shlex
 from pathlib import Path
-from typing import Final
 
 import click
 
@@ -20,18 +19,6 @@ from meshkit_chaos.pipelines.settings import PipelineSettings, validate_settings
 from meshkit_chaos.text_formatting import format_count
 
 FOUND, NOTHING_CHECKED = 1, 2
-_DEFAULT_PIPELINE_GLOBS: Final = (
-    ".github/workflows/*.yml",
-    ".github/workflows/*.yaml",
-    ".github/actions/*/action.yml",
-    ".github/actions/*/action.yaml",
-    "action.yml",
-    "action.yaml",
-    "azure-pipelines*.yml",
-    "azure-pipelines*.yaml",
-    "azure-pipelines/*.yml",
-    "azure-pipelines/*.yaml",
-)
 
 
 @click.group("pipelines", cls=CommandGroup, epilog="Example: meshkit-chaos pipelines init github --env etcd-lab.yaml")
@@ -188,6 +175,8 @@ def init_command(platform: str, folder: Path, force: bool, form: str, **given: o
     ci = PLATFORMS[platform]
     if given["pages"] and ci.no_pages_hint:
         raise UsageError(f"--pages is not supported on {ci.title}", hint=ci.no_pages_hint)
+    if given["compare"] and not ci.comparison_templates:
+        raise UsageError(f"--compare is not supported on {ci.title}", hint="call `meshkit-chaos compare` in a job of your own")
     if len(given["runs_on"]) > 1 and ci.single_runner_hint:  # type: ignore[arg-type]  # click passes a tuple
         raise UsageError("--runs-on was given more than once", hint=ci.single_runner_hint)
     settings = _build_settings(platform, folder, given)
@@ -312,7 +301,9 @@ def check_command(paths: tuple[Path, ...], form: str) -> int:
 def _find_pipeline_files(paths: tuple[Path, ...]) -> list[Path]:
     """Expand files and directories into pipeline YAML files. Without paths, search the standard CI locations."""
     if not paths:
-        return sorted({path for pattern in _DEFAULT_PIPELINE_GLOBS for path in Path().glob(pattern)})
+        return sorted(
+            {path for platform in PLATFORMS.values() for pattern in platform.file_patterns for path in Path().glob(pattern)}
+        )
     found: list[Path] = []
     for path in paths:
         found += sorted([*path.glob("*.yml"), *path.glob("*.yaml")]) if path.is_dir() else [path]

@@ -162,12 +162,12 @@ class _SchemaBuilder:
                 return core.with_info_after_validator_function(lambda value, info: compare(value, info.data), inner)
             case _:
                 pass
-        raise TypeError(f"{mark!r} is no mark of the grammar; take it from {marks.__name__}")
+        raise TypeError(f"{mark!r} is not a supported annotation; use one from {marks.__name__}")
 
     def _model_reference(self, model: Any) -> Any:
         """Define a model's schema on first use, and return a reference to it. Raises TypeError for other types."""
         if not (isinstance(model, type) and issubclass(model, StrictModel)):
-            raise TypeError(f"a document cannot hold a {model!r}; give the type a PlainValidator")
+            raise TypeError(f"a YAML file cannot hold a {model!r}; give the type a PlainValidator")
         name = f"{model.__module__}.{model.__qualname__}"
         if name not in self.models:
             self.models[name] = None  # placeholder, because a model can contain itself

@@ -9,7 +9,7 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from meshkit_chaos.campaign.result_loader import Results, read_results
+from meshkit_chaos.campaign.result_loader import Results, read_results, require_fault_plugins
 from meshkit_chaos.campaign.scenario_loop import VERDICT, write_derived, write_verdict
 from meshkit_chaos.environments.member_logs import LOGS
 from meshkit_chaos.environments.secrets import NULL_REDACTOR, Redactor
@@ -117,6 +117,7 @@ class ReportedResults:
 def report_results(out: Path, *, redactor: Redactor = NULL_REDACTOR) -> ReportedResults:
     """Evaluate the journals in a results directory, and write its reports."""
     results = read_results(out)
+    require_fault_plugins(results.records)
     reports = write_reports(out, results, recover_command=_format_recover_command(out), redactor=redactor)
     return ReportedResults(out=out, results=results, reports=reports)
 

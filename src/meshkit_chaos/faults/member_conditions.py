@@ -7,7 +7,7 @@ one kind, the strictest applies.
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import Final, Literal, cast, get_args
+from typing import Final, Literal, assert_never, cast, get_args
 
 from msgspec import Struct
 
@@ -132,17 +132,21 @@ def may_be_stricter(other: Condition, limit: Condition) -> bool:
 
     Of two limits in different units, either may be the stricter.
     """
-    match other, limit:
-        case (CpuLimit(share=other_share), CpuLimit(share=own_share)):
-            return other_share < own_share
-        case (DescriptorLimit(more=less), DescriptorLimit(more=more)) | (DiskFill(left=less), DiskFill(left=more)):
-            return less < more
-        case (MemoryLimit() as first, MemoryLimit() as second):
-            return first.more < second.more or first.growth < second.growth
-        case (IoLimit() as slower, IoLimit() as faster):
-            return slower.size < faster.size or slower.operations < faster.operations
-        case _:
+    match limit:
+        case CpuLimit():
+            return isinstance(other, CpuLimit) and other.share < limit.share
+        case DescriptorLimit():
+            return isinstance(other, DescriptorLimit) and other.more < limit.more
+        case DiskFill():
+            return isinstance(other, DiskFill) and other.left < limit.left
+        case MemoryLimit():
+            return isinstance(other, MemoryLimit) and (other.more < limit.more or other.growth < limit.growth)
+        case IoLimit():
+            return isinstance(other, IoLimit) and (other.size < limit.size or other.operations < limit.operations)
+        case MovedClock() | OtherCertificate() | ProcessHit() | NamedLever():
             return False
+        case _:
+            assert_never(limit)
 
 
 class Reading(Struct, frozen=True, kw_only=True):

@@ -259,8 +259,8 @@ LATENCY: Final = _network_fault(
             type="choice",
             choices=("uniform", "normal", "pareto"),
             default="uniform",
-            doc="How the delay varies: uniformly within the jitter, or normally distributed with the jitter as the standard "
-            "deviation.",
+            doc="How the delay varies: uniformly within the jitter, normally distributed with the jitter as the standard "
+            "deviation, or with a long tail of large delays (`pareto`).",
         ),
         Parameter(
             name="order",

@@ -40,7 +40,7 @@ def _candidate_spellings(parameter: Parameter, value: ParameterValue) -> Iterato
     if parameter.type == "choice":
         yield from difflib.get_close_matches(str(value), parameter.choices, n=1)
     if parameter.type == "flag":
-        yield from (flag for flag, words in _FLAGS.items() if str(value).lower() in words)
+        yield from (flag for flag, words in _FLAGS.items() if str(value).lower().removesuffix(".0") in words)
     if isinstance(value, bool) or parameter.type not in _DEFAULT_UNITS:
         return
     if isinstance(value, int | float):

@@ -219,12 +219,13 @@ class History(IndexReader):
 
 def evaluate_evidence(evidence: Evidence, documents: DocumentRenderer = no_documents) -> EvaluatedBundle:
     """Evaluate an invocation's evidence and pack it as a bundle. Raises JournalDamaged or HistoryProblem."""
-    from meshkit_chaos.campaign.result_loader import read_results  # noqa: PLC0415  # readers need no evaluator
+    from meshkit_chaos.campaign.result_loader import read_results, require_fault_plugins  # noqa: PLC0415  # readers need no evaluator
     from meshkit_chaos.history.result_conversion import to_history_values  # noqa: PLC0415  # as above
 
     with tempfile.TemporaryDirectory(prefix="meshkit-chaos-") as folder:
         write_evidence(evidence, Path(folder))
         results = read_results(Path(folder))
+        require_fault_plugins(results.records)
         _reject_leaked_secrets(results)
         invocation, scenarios = to_history_values(results)
         made = documents(results)

@@ -84,6 +84,8 @@ def evaluate_mutants(record: Record, *, scenario: Scenario | None = None) -> Ite
     chosen = scenario or started.plan.scenario
     for objective in chosen.objectives:
         indicator = next((known for known in chosen.indicators if known.name == objective.indicator), None)
+        if objective.type.measures == "other":
+            continue  # the mutations assume that a bad indicator fails the objective
         if objective.informational or indicator is None or judge_objective(record, objective, chosen).verdict != "pass":
             continue
         for name, changed in _mutate_record(record, objective, indicator):
@@ -93,7 +95,7 @@ def evaluate_mutants(record: Record, *, scenario: Scenario | None = None) -> Ite
                 mutation=name,
                 verdict=finding.verdict,
                 sentence=finding.sentence,
-                must=name != "stays flat" or (objective.type.measures == "time" and objective.disturbance == "required"),
+                must=name != "stays flat" or (objective.type.measures == "recovery" and objective.disturbance == "required"),
             )
 
 
@@ -125,13 +127,13 @@ def _mutation_period(record: Record, objective: Objective) -> _Period | None:
 
 def _fault_start(record: Record, objective: Objective, period: _Period) -> int:
     """Return when the objective's fault was intended, or the start of ``period`` for a ``stay`` objective."""
-    act = find_main_origin(record, objective) if objective.type.measures == "time" else ""
+    act = find_main_origin(record, objective) if objective.type.measures == "recovery" else ""
     return period.begin if isinstance(act, str) else act.since
 
 
 def _late_recovery_period(record: Record, objective: Objective, indicator: Indicator, period: _Period) -> _Period | None:
     """Return the part of ``period`` that ends a few rounds after the objective's limit, or None without a limit."""
-    act = find_main_origin(record, objective) if objective.type.measures == "time" else ""
+    act = find_main_origin(record, objective) if objective.type.measures == "recovery" else ""
     if isinstance(act, str) or objective.within is None:
         return None
     until = act.acknowledged + objective.within.ns + _LATE_ROUNDS * sampling_interval(record, indicator)

@@ -192,7 +192,7 @@ def find_later_actions(record: Record, origin: Origin, objective: Objective, obj
     judges = [
         one
         for one in objectives
-        if one.indicator == objective.indicator and one.type.measures == "time" and not one.informational
+        if one.indicator == objective.indicator and one.type.measures == "recovery" and not one.informational
     ]
     origins = (found for one in (objective, *judges) for found in find_origins(record, one, objectives))
     judged = {one.node for one in origins if not isinstance(one, str)}

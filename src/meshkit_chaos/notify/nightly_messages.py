@@ -270,6 +270,7 @@ def build_dirty_message(routing: Routing, cause: Cause, results: Sequence[PastSc
             )
         ),
         command="meshkit-chaos recover",
+        command_label="To restore the environment",
         links=build_links(routing.links, result=first),
         cause=cause.key,
         mention=list_owners(results),

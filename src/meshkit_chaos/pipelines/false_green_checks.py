@@ -137,21 +137,19 @@ def _find_tolerated_missing_results(definition: PipelineDefinition) -> Iterator[
 
 def _find_skippable_gates(definition: PipelineDefinition) -> Iterator[Problem]:
     """Find gate jobs and gate steps that a condition or an earlier failure can skip."""
-    key = PLATFORMS[definition.platform].condition_key
+    key, always = PLATFORMS[definition.platform].condition_key, PLATFORMS[definition.platform].always
     for job in definition.jobs:
         if not is_gate(job):
             continue
         if job.condition is not None and not always_runs(job.condition):
-            yield problem_at(
-                definition, node_position(job.condition), "gate-skipped", f"`{key}` can skip the gate", f"{key}: always()"
-            )
+            yield problem_at(definition, node_position(job.condition), "gate-skipped", f"`{key}` can skip the gate", always)
         elif job.condition is None and job.needs:
             yield problem_at(
                 definition,
                 job.position,
                 "gate-skipped",
                 f"the gate needs {', '.join(job.needs)}, so it is skipped when one of them fails",
-                f"{key}: always()",
+                always,
             )
         for step in job.steps:
             condition = step.child(key)
@@ -196,7 +194,7 @@ def _find_ignored_gates(definition: PipelineDefinition) -> Iterator[Problem]:
 
 def _find_skipped_cleanup(definition: PipelineDefinition) -> Iterator[Problem]:
     """Find jobs that run scenarios but do not always roll back faults and upload results afterwards."""
-    key = PLATFORMS[definition.platform].condition_key
+    key, always = PLATFORMS[definition.platform].condition_key, PLATFORMS[definition.platform].always
     for job in definition.jobs:
         running = [step for step in job.steps if any(call.is_command("run") for call in tool_calls(step))]
         if not running:
@@ -208,7 +206,7 @@ def _find_skipped_cleanup(definition: PipelineDefinition) -> Iterator[Problem]:
                 node_position(running[0].node),
                 "not-always",
                 "no later step rolls back the faults of a run that was killed",
-                f"a step with `{key}: always()` that runs `meshkit-chaos recover OUT`",
+                f"a step with `{always}` that runs `meshkit-chaos recover OUT`",
             )
         for step in later:
             if _is_cleanup_step(step) and not ALWAYS.search(step.text(key)):
@@ -222,7 +220,7 @@ def _find_skipped_cleanup(definition: PipelineDefinition) -> Iterator[Problem]:
                     node_position(step.child(key) or step.node),
                     "not-always",
                     f"{what} is skipped after a failure or a cancellation",
-                    f"{key}: always()",
+                    always,
                 )
 
 
@@ -232,11 +230,11 @@ def _find_skipped_notifications(definition: PipelineDefinition) -> Iterator[Prob
     A condition that allows failure but adds other requirements is accepted as the author's choice, because results that are not
     stored need no notification.
     """
-    key = PLATFORMS[definition.platform].condition_key
+    key, always = PLATFORMS[definition.platform].condition_key, PLATFORMS[definition.platform].always
     for job in definition.jobs:
         if not sends_notifications(job) or scalar_text(job.node.child("template")):
             continue  # Azure's template has its own condition
-        hint = f"{key}: always()"
+        hint = always
         if job.condition is None and job.needs:
             message = f"no notification is sent when {', '.join(job.needs)} fails"
             yield problem_at(definition, job.position, "not-told", message, hint)
@@ -262,7 +260,7 @@ def _find_skipped_notify_steps(definition: PipelineDefinition, job: Job, conditi
                 node_position(step.child(condition_key) or step.node),
                 "not-told",
                 message,
-                f"{condition_key}: always()",
+                PLATFORMS[definition.platform].always,
             )
         can_have_failed = can_have_failed or any(
             call.is_command("run", "gate check", "history import", "pipelines publish") for call in step_calls
@@ -271,7 +269,7 @@ def _find_skipped_notify_steps(definition: PipelineDefinition, job: Job, conditi
 
 def _find_skipped_dashboards(definition: PipelineDefinition) -> Iterator[Problem]:
     """Find jobs that export or deploy the dashboard, but are skipped when a job that they depend on fails."""
-    key = PLATFORMS[definition.platform].condition_key
+    always = PLATFORMS[definition.platform].always
     exporting = {job.id for job in definition.jobs if runs_command(job, DASHBOARD_EXPORT)}
     for job in definition.jobs:
         deploys = any(step.text("uses").startswith(DEPLOY_PAGES) for step in job.steps) and exporting & set(job.needs)
@@ -281,7 +279,7 @@ def _find_skipped_dashboards(definition: PipelineDefinition) -> Iterator[Problem
         if job.condition is None or not EVEN_AFTER_FAILURE.search(scalar_text(job.condition)):
             message = f"the dashboard is not updated when {', '.join(job.needs)} fails"
             also = " && needs." + job.needs[0] + ".result == 'success'" if deploys else ""
-            yield problem_at(definition, position, "not-shown", message, f"{key}: always(){also}")
+            yield problem_at(definition, position, "not-shown", message, always + also)
 
 
 def _is_cleanup_step(step: PipelineStep) -> bool:

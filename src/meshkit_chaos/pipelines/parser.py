@@ -15,7 +15,7 @@ _IGNORED_RULES: Final = {"MC007", "MC008"}
 
 
 def read_definition(data: bytes, *, path: str) -> PipelineDefinition:
-    """Parse a GitHub or Azure pipeline file. Raises DocumentError if it is invalid YAML or not a pipeline."""
+    """Parse a pipeline file. Raises DocumentError if it is invalid YAML or not a pipeline."""
     composed = parse_yaml(data, path=path)
     problems = tuple(problem for problem in composed.problems if problem.rule not in _IGNORED_RULES)
     root = composed.root
@@ -32,7 +32,7 @@ def read_definition(data: bytes, *, path: str) -> PipelineDefinition:
                 line=root.line,
                 column=root.column,
                 rule="MP001",
-                message="the file is not a GitHub workflow, a composite action or an Azure pipeline",
+                message=f"the file is not a pipeline for {' or '.join(platform.title for platform in PLATFORMS.values())}",
                 hint="expected `jobs:`, `runs:`, `stages:` or `steps:` at the top",
             ),
         )

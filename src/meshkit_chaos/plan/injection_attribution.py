@@ -16,7 +16,7 @@ def injections_evaluated_by(objective: Objective, objectives: Sequence[Objective
 
     An injection that no objective on the indicator names belongs to the objective of the nearest earlier step.
     """
-    others = [other for other in objectives if other.indicator == objective.indicator]
+    others = [other for other in objectives if other.indicator == objective.indicator and other.type.measures == "recovery"]
     named = {other.after for other in others if other.after is not None}
     owners = {_reference_step(other, injected) for other in others if other.type.starts_at == "injection"}
     own = _reference_step(objective, injected)

@@ -47,7 +47,7 @@ def earliest_settle_end(plan: Plan, injected: Mapping[str, int], reverted: Mappi
     The margin only waits for such a round. Return None if more rounds could matter: for a ``stay`` objective, or with an
     external metrics server.
     """
-    if plan.sample_lag.ns or any(objective.type.measures != "time" for objective in plan.scenario.objectives):
+    if plan.sample_lag.ns or any(objective.type.measures != "recovery" for objective in plan.scenario.objectives):
         return None
     required = max(_converge_end(plan, injected), _recover_end(plan, reverted))
     return max(required, now + _sampling_margin(plan)) if required > now else None

@@ -49,13 +49,16 @@ class Indicator(Struct, frozen=True, kw_only=True):
 class ObjectiveType:
     """What the planner, the engine, lint and reports need to know about one type of objective.
 
-    Code asks these fields and never compares ``Objective.form`` with a name, so a new type cannot be mistaken for another one.
+    Code asks these fields and never compares ``Objective.form`` with a name.
     """
 
-    measures: Literal["time", "share"]
-    """A recovery time, or the share of a phase in which the indicator was bad."""
+    measures: Literal["recovery", "share", "other"]
+    """A recovery time, the share of a phase in which the indicator was bad, or anything else.
+
+    Reports, the history and ``mutate`` treat ``Finding.measured`` as a recovery time, so the other two must not set it.
+    """
     starts_at: Literal["injection", "revert"] | None
-    """The event from which the time is measured; None for a share."""
+    """The event after which the run observes the indicator for ``Objective.observed_for``; None if there is none."""
     describe: Callable[[Objective], str]
     """Returns what the objective requires, as ``plan`` prints it."""
     example: str
@@ -116,10 +119,10 @@ def _describe_stay(objective: Objective) -> str:
 
 OBJECTIVE_TYPES: Final[Mapping[Form, ObjectiveType]] = {
     "converge": ObjectiveType(
-        measures="time", starts_at="injection", describe=_describe_converge, example="{converge: one-leader, within: 5s}"
+        measures="recovery", starts_at="injection", describe=_describe_converge, example="{converge: one-leader, within: 5s}"
     ),
     "recover": ObjectiveType(
-        measures="time", starts_at="revert", describe=_describe_recover, example="{recover: one-leader, within: 5s}"
+        measures="recovery", starts_at="revert", describe=_describe_recover, example="{recover: one-leader, within: 5s}"
     ),
     "stay": ObjectiveType(
         measures="share", starts_at=None, describe=_describe_stay, example="{stay: one-leader, during: hold}"

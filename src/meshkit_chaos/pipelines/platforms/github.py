@@ -111,6 +111,15 @@ GITHUB: Final = GitHub(
     },
     notification_templates=_template_paths("tell", "watch"),
     comparison_templates=_template_paths("compare", "compare-comment"),
+    file_patterns=(
+        ".github/workflows/*.yml",
+        ".github/workflows/*.yaml",
+        ".github/actions/*/action.yml",
+        ".github/actions/*/action.yaml",
+        "action.yml",
+        "action.yaml",
+    ),
+    always="if: always()",
     condition_key="if",
     tolerance_key="continue-on-error",
     untrusted_value=re.compile(

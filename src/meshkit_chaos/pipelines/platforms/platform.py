@@ -29,7 +29,11 @@ class CiPlatform(ABC):
     notification_templates: Mapping[str, str]
     """The templates that are written if there is a routes file."""
     comparison_templates: Mapping[str, str]
-    """The templates that are written with ``--compare``."""
+    """The templates that are written with ``--compare``. Without any, that option is rejected."""
+    file_patterns: tuple[str, ...]
+    """The globs of the files that ``pipelines check`` reads by default."""
+    always: str
+    """The YAML line that makes a job or step run even after a failure, for hints."""
     condition_key: str
     """The key of the condition of a job or step."""
     tolerance_key: str

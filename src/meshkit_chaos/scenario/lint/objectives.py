@@ -54,9 +54,7 @@ def _lint_fault_coverage(deciding: list[Objective], at: Location, *, faultless: 
             "the verdict depends only on objectives for the baseline phase, so the scenario passes whatever the fault does"
         )
         at.report("MC108", message, hint="add an objective that covers the fault: {converge: …, within: 5s}")
-    elif all(objective.disturbance == "optional" for objective in deciding if objective.type.measures == "time") and not any(
-        objective.type.measures == "share" and objective.during != "baseline" for objective in deciding
-    ):
+    elif all(objective.disturbance == "optional" or objective.during == "baseline" for objective in deciding):
         message = "every objective that decides the verdict can pass without detecting the fault"
         hint = (
             "remove `disturbance: optional` from one of them, so that an indicator that cannot detect the fault does not pass"

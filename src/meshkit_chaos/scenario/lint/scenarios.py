@@ -57,7 +57,7 @@ def lint_faultless_scenario(draft: ScenarioDraft) -> None:
 
 def _needs_fault_reason(objective: Objective) -> str:
     """Return why an objective needs a fault, or an empty string if it does not."""
-    if objective.type.measures == "time":
+    if objective.type.starts_at is not None:
         return f"`{objective.form}` is measured from a fault"
     if objective.during in ("inject", "revert"):
         return f"`during: {objective.during}` needs a fault"

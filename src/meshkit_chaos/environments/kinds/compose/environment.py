@@ -28,6 +28,7 @@ from meshkit_chaos.environments.kinds.compose.deployment import ProjectDeploymen
 from meshkit_chaos.environments.kinds.compose.docker_cli import build_docker_env
 from meshkit_chaos.environments.kinds.compose.engine_client import DockerEngine
 from meshkit_chaos.environments.kinds.compose.environment_state import project_name_of, saved_engine_variables
+from meshkit_chaos.environments.kinds.compose.limited_resources import RESOURCES
 from meshkit_chaos.environments.kinds.compose.network_faults import ContainerLinks
 from meshkit_chaos.environments.kinds.compose.project_isolation import BINARY_MOUNT_DIR
 from meshkit_chaos.environments.kinds.compose.resource_limits import ContainerLimits
@@ -40,7 +41,6 @@ from meshkit_chaos.environments.state_directory import EnvironmentState, MemberS
 from meshkit_chaos.environments.template_substitution import render
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.faults import (
-    CpuLimit,
     Impose,
     Join,
     Kill,
@@ -48,7 +48,6 @@ from meshkit_chaos.faults import (
     LeverCall,
     Lift,
     MemberState,
-    MemoryLimit,
     NamedLever,
     Pause,
     Resume,
@@ -56,6 +55,7 @@ from meshkit_chaos.faults import (
     Start,
     Stop,
     Unshape,
+    condition_name,
     lever_name,
 )
 from meshkit_chaos.journal.events import MemberUp
@@ -229,9 +229,9 @@ class ComposeEnvironment:
     async def _change_condition(self, call: Impose | Lift, spec: MemberSpec) -> None:
         """Apply or revert a CPU limit, a memory limit or a named action on a member."""
         match call:
-            case Impose(condition=CpuLimit() | MemoryLimit() as limit):
+            case Impose(condition=limit) if condition_name(limit) in RESOURCES:
                 await self._limits.impose(spec.name, call.layer, limit)
-            case Lift(condition="limit-cpu" | "limit-memory"):
+            case Lift() if call.condition in RESOURCES:
                 await self._limits.lift(spec.name, call.layer, call.condition)
             case Impose(condition=NamedLever()) | Lift(condition="named-lever"):
                 await self._acts.change(call, spec)

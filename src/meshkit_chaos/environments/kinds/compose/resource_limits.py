@@ -11,16 +11,15 @@ from msgspec import Struct
 
 from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.environments.kinds.compose.containers import Container, ProjectContainers
-from meshkit_chaos.environments.kinds.compose.cpu_and_memory_settings import (
+from meshkit_chaos.environments.kinds.compose.limited_resources import (
     LIMIT_SETTINGS,
     RESOURCES,
     ResourceUsage,
-    compute_memory_limit,
 )
 from meshkit_chaos.environments.kinds.compose.network_rules import layer_key
 from meshkit_chaos.environments.kinds.compose.undo_records import UndoRecords
 from meshkit_chaos.errors import EnvironmentProblem
-from meshkit_chaos.faults import ConditionName, CpuLimit, MemoryLimit, Reading, condition_name
+from meshkit_chaos.faults import Condition, ConditionName, Reading, condition_name
 from meshkit_chaos.faults.measurement_names import Figure
 
 _MEASURE_INTERVAL_S: Final = 0.25
@@ -48,15 +47,12 @@ class ContainerLimits:
         self._meters: dict[str, asyncio.Task[None]] = {}
         self._usage: dict[tuple[str, ConditionName], tuple[ResourceUsage, ResourceUsage]] = {}
 
-    async def impose(self, member: str, layer: str, condition: CpuLimit | MemoryLimit) -> None:
+    async def impose(self, member: str, layer: str, condition: Condition) -> None:
         """Apply a CPU or memory limit to a member as a named layer, and start measuring the member's usage."""
         container, lever = await self._containers.require(member), condition_name(condition)
-        if isinstance(condition, CpuLimit):
-            usage, limit = None, condition.share
-        else:
-            usage = await self._fetch_usage(container)
-            limit = compute_memory_limit(condition, usage)
-        current = {name: container.facts["HostConfig"][name] for name in LIMIT_SETTINGS}
+        usage = await self._fetch_usage(container) if RESOURCES[lever].depends_on_usage else None
+        limit = RESOURCES[lever].requested(condition, usage or ResourceUsage(at=0))
+        current = {name: container.facts["HostConfig"][name] or 0 for name in LIMIT_SETTINGS}  # null means no limit
         before = next((one.before for one in self._layers(member)), current)
         self._notes.write(
             layer_key(member, layer), _LimitLayer(member=member, name=layer, lever=lever, limit=limit, before=before)

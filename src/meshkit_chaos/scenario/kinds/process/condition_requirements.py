@@ -41,4 +41,4 @@ def available_conditions(description: EnvironmentDescription) -> tuple[Condition
 
 def required_setting(name: ConditionName) -> str:
     """Return the YAML setting that enables a condition for local processes, or an empty string if none is needed."""
-    return _REQUIREMENTS[name].write
+    return _REQUIREMENTS[name].write if name in _REQUIREMENTS else "another `kind` of environment"

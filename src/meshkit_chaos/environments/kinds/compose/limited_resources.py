@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any, Final, Protocol
 
-from meshkit_chaos.faults import ConditionName, MemoryLimit
+from meshkit_chaos.faults import Condition, ConditionName, CpuLimit, MemoryLimit
 from meshkit_chaos.faults.measurement_names import Figure
 
 HostConfig = Mapping[str, Any]
@@ -54,6 +54,15 @@ class ResourceUsage:
 class LimitedResource(Protocol):
     """A resource, CPU or memory, whose limit can be read, changed and measured on a container."""
 
+    settings: tuple[str, ...]
+    """The fields of a container's ``HostConfig`` that hold the limit. They are recorded for the rollback."""
+    depends_on_usage: bool
+    """Whether ``requested`` needs the container's current usage, which takes another request to the Docker Engine."""
+
+    def requested(self, condition: Condition, usage: ResourceUsage) -> float:
+        """Return the limit that a fault's condition asks for, in the unit of ``limit``."""
+        ...
+
     def limit(self, config: HostConfig) -> float:
         """Return the limit in a container's ``HostConfig``, or 0 if it has none."""
         ...
@@ -72,6 +81,15 @@ class LimitedResource(Protocol):
 
 class _Cpu:
     """The CPU limit, in cores. The Engine accepts a limit only in the form that the container already uses."""
+
+    settings: tuple[str, ...] = ("NanoCpus", "CpuQuota", "CpuPeriod")
+    depends_on_usage = False
+
+    def requested(self, condition: Condition, usage: ResourceUsage) -> float:
+        """Return the CPU limit of a fault, in cores."""
+        del usage
+        assert isinstance(condition, CpuLimit)
+        return condition.share
 
     def limit(self, config: HostConfig) -> float:
         """Return the container's CPU limit in cores, or 0 if it has none."""
@@ -96,6 +114,14 @@ class _Cpu:
 class _Memory:
     """The memory limit, in bytes. A container under a fault gets almost no swap."""
 
+    settings: tuple[str, ...] = ("Memory", "MemorySwap")
+    depends_on_usage = True
+
+    def requested(self, condition: Condition, usage: ResourceUsage) -> float:
+        """Return the memory limit of a fault in bytes, based on current usage and at least the Docker Engine's minimum."""
+        assert isinstance(condition, MemoryLimit)
+        return max(_MIN_MEMORY, round(usage.working_set * (1 + condition.growth)) + condition.more)
+
     def limit(self, config: HostConfig) -> float:
         """Return the container's memory limit in bytes, or 0 if it has none."""
         return float(config["Memory"] % _UNLIMITED_MEMORY)
@@ -112,11 +138,5 @@ class _Memory:
         return {Figure.BYTES_LIMIT: limit, Figure.LIMIT_HITS: float(last.reclaims - first.reclaims or full)}
 
 
-def compute_memory_limit(condition: MemoryLimit, usage: ResourceUsage) -> float:
-    """Return the memory limit in bytes for a fault, based on current usage and at least the Engine's minimum."""
-    return max(_MIN_MEMORY, round(usage.working_set * (1 + condition.growth)) + condition.more)
-
-
 RESOURCES: Final[dict[ConditionName, LimitedResource]] = {"limit-cpu": _Cpu(), "limit-memory": _Memory()}
-LIMIT_SETTINGS: Final = ("NanoCpus", "CpuQuota", "CpuPeriod", "Memory", "MemorySwap")
-"""The fields of a container's ``HostConfig`` that hold its CPU and memory limits."""
+LIMIT_SETTINGS: Final = tuple(name for resource in RESOURCES.values() for name in resource.settings)
