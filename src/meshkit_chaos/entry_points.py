@@ -21,6 +21,7 @@ T = TypeVar("T")
 
 
 def is_installed(group: PluginGroup, name: str) -> bool:
+    """Return whether an installed package declares a plug-in with this name in the entry point group."""
     return name in _entry_points(group)
 
 
@@ -33,7 +34,10 @@ def installed_plugins(group: PluginGroup, *, built_in: Container[str]) -> dict[s
 
 
 def load_plugin(group: PluginGroup, name: str, check: Callable[[Any], T]) -> T:
-    """Import an installed plug-in, and return what ``check`` makes of the object. Raises PluginError if either fails."""
+    """Import an installed plug-in, validate the imported object with ``check``, and return the result of ``check``.
+
+    Raises PluginError if several packages provide the name, or if the import or the validation fails.
+    """
     first, *others = points = _entry_points(group)[name]
     if others:
         packages = " and ".join(map(_package, points))
@@ -51,6 +55,7 @@ def load_plugin(group: PluginGroup, name: str, check: Callable[[Any], T]) -> T:
 
 @cache
 def _entry_points(group: PluginGroup) -> dict[str, list[EntryPoint]]:
+    """Return the entry points that installed packages declare for one kind of plug-in, by plug-in name."""
     from importlib.metadata import entry_points  # noqa: PLC0415  # start-up time
 
     found: dict[str, list[EntryPoint]] = {}
@@ -60,4 +65,5 @@ def _entry_points(group: PluginGroup) -> dict[str, list[EntryPoint]]:
 
 
 def _package(point: EntryPoint) -> str:
+    """Return the name and version of the package that declares an entry point, or its import path if unknown."""
     return f"{point.dist.name} {point.dist.version}" if point.dist is not None else point.value

@@ -1,20 +1,20 @@
-"""What can go wrong, by who must act.
+"""The exception classes of the package, each with its exit code and the party that must fix the problem.
 
 ::
 
     ChaosError
     ├─ UsageError           operator: the command line is wrong                              exit 4
     ├─ DocumentError        author:   a file must be edited (all problems, file:line:column)  exit 4
-    ├─ CannotRun            operator: the scenario is fine but cannot run here               exit 2
+    ├─ CannotRun            operator: the scenario is valid but cannot run here              exit 2
     │  ├─ EnvironmentBusy   operator: another run holds the environment                      exit 2
     │  └─ PluginError       operator: an installed plug-in cannot be loaded                  exit 2
     ├─ EnvironmentProblem   target:   a member or its driver misbehaved; the run rolls back  exit 2
     ├─ EnvironmentDirty     operator: something is still broken; `recover` must run first    exit 3
-    ├─ JournalDamaged       operator: a record cannot be read as it stands                   exit 2
+    ├─ JournalDamaged       operator: a run's record is missing or unreadable                exit 2
     ├─ JournalUnwritable    operator: a record cannot be written (disk full, read-only)      exit 2
-    └─ HistoryProblem       operator: a history cannot be read, written, or believed         exit 2
+    └─ HistoryProblem       operator: the history cannot be read, written or trusted         exit 2
 
-Anything else that escapes is our own error: exit 5. Absence of data is never an exception; it is a value.
+Any other exception is an internal error, and exits with code 5. Missing data is represented as a value, never as an exception.
 """
 
 from __future__ import annotations
@@ -96,14 +96,14 @@ class DocumentError(ChaosError):
 
 
 class CannotRun(ChaosError):
-    """A scenario is valid but cannot run here."""
+    """The error for a valid scenario that cannot run on this machine or in this environment."""
 
     exit_code = 2
     who = "operator"
 
 
 class EnvironmentBusy(CannotRun):
-    """Another run is using the environment."""
+    """The error for an environment that another run is currently using."""
 
 
 class PluginError(CannotRun):
@@ -111,7 +111,7 @@ class PluginError(CannotRun):
 
 
 class EnvironmentProblem(ChaosError):
-    """A member or its driver misbehaved, so the run is rolled back."""
+    """The error for a member, or the driver that controls it, that misbehaved. The run is then rolled back."""
 
     exit_code = 2
     who = "target"
@@ -125,21 +125,21 @@ class EnvironmentDirty(ChaosError):
 
 
 class JournalDamaged(ChaosError):
-    """A run's record or an invocation log is missing or unreadable."""
+    """The error for recorded data that is missing or unreadable: a run's journal or samples, or an invocation log."""
 
     exit_code = 2
     who = "operator"
 
 
 class JournalUnwritable(ChaosError):
-    """A run's record or an invocation log cannot be written, for example because the disk is full."""
+    """The error for a run's journal, samples or invocation log that cannot be written, such as on a full disk."""
 
     exit_code = 2
     who = "operator"
 
 
 class HistoryProblem(ChaosError):
-    """The history cannot be read, written or trusted."""
+    """The error for a run history (the store of past results) that cannot be read, written or trusted."""
 
     exit_code = 2
     who = "operator"

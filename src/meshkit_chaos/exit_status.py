@@ -19,7 +19,11 @@ TRACEBACK_VARIABLE: Final = "MESHKIT_CHAOS_TRACEBACK"
 
 @dataclass(slots=True)
 class ExitStatus:
-    """The results directory that the command works in, and whether it continued after an internal error."""
+    """The facts that can change a CLI command's exit code after the command has ended.
+
+    ``results`` is the results directory that the command works in, which is checked for environments that were not restored.
+    ``internal_error`` is whether the command continued after a bug.
+    """
 
     results: Path | None = None
     internal_error: bool = False
@@ -30,7 +34,10 @@ _current: ContextVar[ExitStatus | None] = ContextVar("exit_status", default=None
 
 @contextmanager
 def tracking_exit_status() -> Iterator[ExitStatus]:
-    """Collect the facts that are noted inside the block."""
+    """Yield an ``ExitStatus`` that collects the facts that can change the exit code of the command in the block.
+
+    The facts are the command's results directory, and whether it continued after an internal error.
+    """
     token = _current.set(status := ExitStatus())
     try:
         yield status
@@ -39,15 +46,19 @@ def tracking_exit_status() -> Iterator[ExitStatus]:
 
 
 def note_results_directory(out: Path) -> None:
-    """Note where runs are recorded. If the command then fails, a dirty environment in ``out`` decides its exit code."""
+    """Remember the directory in which the current command records its runs.
+
+    If the command then fails, a run in ``out`` that did not restore its environment decides the exit code.
+    """
     if (status := _current.get()) is not None:
         status.results = out
 
 
 def defer_internal_error(error: Exception) -> None:
-    """Log a bug that does not stop the rest of the command. The command then exits with code 5, unless code 3 applies.
+    """Log a bug that does not stop the rest of the command, and make the command exit with code 5 later.
 
-    Outside ``tracking_exit_status`` there is no exit code to change, so the error is raised.
+    Code 3 (an environment was not restored) takes precedence. Outside ``tracking_exit_status`` there is no exit code to change,
+    so the error is raised.
     """
     if (status := _current.get()) is None:
         raise error
@@ -56,6 +67,7 @@ def defer_internal_error(error: Exception) -> None:
 
 
 def log_internal_error(error: Exception) -> None:
+    """Log an unexpected exception as a bug, with its traceback if requested, or else a hint on how to get that."""
     logger.error(f"internal error: {type(error).__name__}: {error}")
     if os.environ.get(TRACEBACK_VARIABLE) or logger.isEnabledFor(logging.DEBUG):
         logger.error("".join(traceback.format_exception(error)))

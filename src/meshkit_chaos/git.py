@@ -43,7 +43,10 @@ def call_git(
 
 
 def safe_directory_hint(stderr: str) -> str:
-    """Return the fix if git rejected a repository because of its owner, as in a CI container. Otherwise empty."""
+    """Return a hint with the ``safe.directory`` command if git rejected a repository because of its owner.
+
+    This is common in CI containers. For any other git error output, return an empty string.
+    """
     found = re.search(r"git config --global --add safe\.directory (?:'[^']*'|[^\s;]+)", stderr)
     return f"the checkout belongs to another user: trust it with `{found[0]}`" if found else ""
 

@@ -22,7 +22,10 @@ _MAX_BYTES: Final = 2 * 1024 * 1024 + 1  # one over the loader's limit, so that 
 
 
 def read_document(path: Path) -> bytes:
-    """Read a user's YAML file, up to one byte over the size limit. Raises UsageError if it cannot be read."""
+    """Read the bytes of a user's YAML file. Raises UsageError if it cannot be read.
+
+    At most one byte more than the size limit is read, so that the parser can report a file that is too large.
+    """
     try:
         with path.open("rb") as file:
             return file.read(_MAX_BYTES)

@@ -30,10 +30,12 @@ def redact(text: str) -> str:
 
 
 def clear_redactors() -> None:
+    """Remove all registered functions that redact secrets from log messages."""
     _redactors.clear()
 
 
 def _redact_record(record: logging.LogRecord) -> bool:
+    """Remove secrets from a log record's message and traceback, in place. This logging filter keeps every record."""
     text = record.getMessage()
     if record.exc_info and record.exc_info[1] is not None:
         text += "\n" + "".join(traceback.format_exception(record.exc_info[1]))

@@ -50,6 +50,7 @@ def chaos_run(request: pytest.FixtureRequest, tmp_path: Path) -> Callable[..., R
     numbers = itertools.count(1)
 
     def run(*scenarios: str, **options: Any) -> Result:
+        """Run the given scenarios and return their result, failing the current pytest test unless all of them pass."""
         __tracebackhide__ = True
         options.setdefault("out", tmp_path / f"chaos-results-{next(numbers)}")
         try:

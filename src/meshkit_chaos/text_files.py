@@ -37,5 +37,5 @@ def plain_utf8(data: bytes) -> bytes:
 
 
 def single_value(data: bytes) -> str:
-    """Return the content of a file that holds one value, such as a token. Raises UnicodeDecodeError."""
+    """Decode a file that holds one value, such as a token, without its final newline. Raises UnicodeDecodeError."""
     return plain_utf8(data).decode().removesuffix("\n").removesuffix("\r")

@@ -1,4 +1,4 @@
-"""Formats durations in ns, percentages and lists for people, with three significant digits and one unit."""
+"""Formatting of durations in ns, percentages and lists for display, with three significant digits and one unit."""
 
 from __future__ import annotations
 
@@ -49,7 +49,11 @@ def format_measured_time(lo: int, hi: int | None) -> str:
 
 
 def format_injection_offset(offset: int, spread: int) -> str:
-    """Format an injection offset, such as ``6.2 s into a window of 10 s``. Empty if there is no offset or window."""
+    """Describe when a fault is injected, such as ``6.2 s into a window of 10 s``.
+
+    ``offset`` is the delay after the baseline phase, and ``spread`` is the length of the window of possible injection times,
+    both in ns. The result is empty if both are zero.
+    """
     if spread:
         return f"{format_duration(offset)} into a window of {format_duration(spread)}"
     return f"{format_duration(offset)} after the baseline" if offset else ""

@@ -92,9 +92,10 @@ def run(
 
 
 def evaluate(directory: StrPath, *, file: StrPath | None = None) -> Result:
-    """Evaluate the journals in a results directory again. Nothing is written.
+    """Compute the verdicts of the recorded runs in a results directory again. Nothing is written.
 
-    With ``file``, the thresholds come from that scenario file, and the result is marked as a what-if.
+    With ``file``, the thresholds come from that scenario file instead of the recorded ones, and the result is marked as
+    hypothetical (a what-if).
     """
     out = Path(directory)
     if (out / JOURNAL).is_file():
@@ -113,7 +114,8 @@ def start_environment(
 ) -> Iterator[Environment]:
     """Deploy the environment in ``file``, and tear it down when the block ends or this process dies.
 
-    An attached environment is only registered. Raises EnvironmentDirty if something could not be torn down.
+    If the file describes a system that is already running (an attached environment), that system is only registered. Raises
+    EnvironmentDirty if something could not be torn down.
     """
     with Worker(hold_environment, Path(file), _strings(variables), allow_commands) as worker:
         yield worker.receive(Environment)
@@ -151,14 +153,17 @@ def check_gate(
 
 
 def _history(location: StrPath | None) -> str:
+    """Return the location of the run history: the given one, else that in the environment variable, else the default."""
     return _text(location) or os.environ.get(HISTORY_VARIABLE) or DEFAULT_HISTORY
 
 
 def _text(path: StrPath | None) -> str | None:
+    """Convert a path to a string, passing None through."""
     return None if path is None else os.fspath(path)
 
 
 def _path(path: StrPath | None) -> Path | None:
+    """Convert a path-like value to a ``Path``, passing None through."""
     return None if path is None else Path(path)
 
 
@@ -172,11 +177,13 @@ def _strings(values: object) -> dict[str, str]:
 
 
 def _check_range(name: str, value: object, low: int, high: int) -> None:
+    """Raise UsageError unless the argument ``name`` is None or a whole number from ``low`` to ``high``."""
     if value is not None and not (isinstance(value, int) and low <= value <= high):
         raise UsageError(f"{name} is {value!r}; expected a whole number from {low} to {high}")
 
 
 def _duration(name: str, text: str) -> Duration:
+    """Parse the text of the API argument ``name`` as a duration, such as "5s". Raises UsageError if it is invalid."""
     try:
         return Duration.parse(str(text))
     except ValueError as error:

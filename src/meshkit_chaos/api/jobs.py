@@ -24,14 +24,21 @@ _TEARDOWN_WAIT = Duration.parse("5m")
 
 
 def run_job(caller: Caller, target: TargetOptions, options: RunOptions) -> None:
-    """Run the scenarios and send the result. If the caller dies, the run is aborted and rolled back, as on SIGTERM."""
+    """Run scenarios in the API's worker process, and send the result to the calling process.
+
+    If the caller dies, the run is aborted and rolled back, as on SIGTERM.
+    """
     die_with_parent(caller.pid, signal.SIGTERM)
     with run_scenarios(target, options) as reported:
         caller.send(to_result(reported))
 
 
 def hold_environment(caller: Caller, file: Path, variables: dict[str, str], allow_commands: bool) -> None:
-    """Start the environment, send its addresses, and tear it down once the caller no longer needs it."""
+    """Keep an environment running in the API's worker process for as long as the calling process needs it.
+
+    The function starts the environment, sends its addresses to the caller, and tears it down afterwards. A system that is
+    already running is only registered.
+    """
     described = load_environment_file(file)
     names = tuple(member.name for member in described.members)
     if not is_deployed(described):

@@ -20,7 +20,10 @@ from meshkit_chaos.report.verdict_json import encode_verdict
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ScenarioInfo:
-    """A scenario of a valid scenario file. ``faults`` has the fault kinds, and ``objectives`` the objective ids."""
+    """The public summary of one scenario in a valid scenario file.
+
+    ``faults`` has the fault kinds, and ``objectives`` the objective ids.
+    """
 
     id: str
     title: str
@@ -58,7 +61,7 @@ class Finding:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ScenarioResult:
-    """The verdict of one scenario, with the findings of all its runs. It is true only if the scenario passed."""
+    """The verdict of one scenario, with the findings of all its runs. The object is truthy only if it passed."""
 
     id: str
     verdict: VerdictName
@@ -70,7 +73,7 @@ class ScenarioResult:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Result:
-    """The result of ``run`` or ``evaluate``. It is true only if it ``passed``.
+    """The result of running or re-evaluating scenarios through the Python API. It is truthy only if it ``passed``.
 
     ``exit_code`` is what the command would exit with, ``summary`` the table that it would print, and ``data`` the content of
     verdict.json. ``report`` is the HTML report, if one was written.
@@ -107,7 +110,10 @@ class GateCheck:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class GateDecision:
-    """The result of ``check_gate``. It is true only if the gate is ``open``. ``data`` is the output of ``--format json``."""
+    """The release gate's decision on a build, as ``check_gate`` returns it. It is truthy only if the gate is ``open``.
+
+    ``data`` is the output of ``--format json``.
+    """
 
     open: bool
     exit_code: int
@@ -120,7 +126,7 @@ class GateDecision:
 
 
 def to_result(reported: ReportedResults) -> Result:
-    """Convert the internal results of an invocation."""
+    """Convert the internal results of a set of scenario runs to the ``Result`` object of the public API."""
     verdict = reported.results.verdict
     report = dict(reported.reports).get("report")
     scenarios = {
@@ -145,6 +151,7 @@ def to_result(reported: ReportedResults) -> Result:
 
 
 def _to_finding(run: str, finding: internal.Finding) -> Finding:
+    """Convert the internal result of one objective or check in a run to the ``Finding`` object of the public API."""
     time = finding.measured
     return Finding(
         run=run,
@@ -157,7 +164,7 @@ def _to_finding(run: str, finding: internal.Finding) -> Finding:
 
 
 def to_gate_decision(decision: Decision) -> GateDecision:
-    """Convert an internal gate decision."""
+    """Convert an internal release gate decision to the ``GateDecision`` object of the public API."""
     checks = tuple(
         GateCheck(
             requirement=item.requirement,

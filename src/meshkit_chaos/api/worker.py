@@ -31,12 +31,18 @@ _COMMAND: Final = (sys.executable, "-P", "-m", "meshkit_chaos.api.worker_main")
 
 @dataclass(frozen=True, slots=True)
 class _LogMessage:
+    """A log message and its level, which the worker process sends to the calling process."""
+
     level: int
     text: str
 
 
 class Worker:
-    """A process that calls ``job(caller, *arguments)``. Leaving the block waits until the process has cleaned up and exited."""
+    """A context manager for a separate Python process that calls ``job(caller, *arguments)``.
+
+    ``caller`` is the connection through which the job sends its result back. Leaving the block waits until the process has
+    cleaned up and exited.
+    """
 
     def __init__(self, job: Callable[..., None], *arguments: object) -> None:
         self._connection, other = Pipe()
@@ -69,7 +75,10 @@ class Worker:
         return value
 
     def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None) -> None:
-        """A second interrupt stops the waiting, but not the worker's rollback."""
+        """Wait for the worker process to clean up and exit, terminating it first if it has not sent its result.
+
+        A second interrupt stops the waiting, but not the worker's rollback.
+        """
         with self._connection:
             if not self._answered:  # the caller was interrupted, or the job failed
                 self._process.terminate()
@@ -98,7 +107,10 @@ class Worker:
 
 
 class Caller(logging.Handler):
-    """The worker's end of the connection. As a logging handler, it forwards the worker's messages."""
+    """The worker process's connection to the process that called the API.
+
+    It sends results to that process. As a logging handler, it also forwards the worker's log messages.
+    """
 
     def __init__(self, connection: Connection, pid: int) -> None:
         super().__init__()
@@ -106,23 +118,30 @@ class Caller(logging.Handler):
         self._connection = connection
 
     def send(self, value: object) -> None:
-        """Send a value. A caller that has died must not stop the rollback, so errors are ignored."""
+        """Send a value to the calling process. Errors are ignored, because a dead caller must not stop the rollback."""
         assert self.lock is not None
         with self.lock, contextlib.suppress(OSError):
             self._connection.send(value)
 
     def emit(self, record: logging.LogRecord) -> None:
+        """Forward a non-empty log message from the worker to the calling process."""
         if text := record.getMessage().strip("\n"):
             self.send(_LogMessage(record.levelno, text))
 
     def wait_until_done(self) -> None:
-        """Block until the caller leaves the worker's block or dies. Its forked children may keep the connection open."""
+        """Block until the calling process no longer needs the worker: it leaves the ``with`` block, or it dies.
+
+        The caller's pid is watched too, because its forked children may keep the connection open.
+        """
         with contextlib.suppress(ProcessLookupError):
             wait([self._connection, pidfd_open(self.pid)])
 
 
 def serve(descriptor: int, caller_pid: int) -> None:
-    """Receive a job on the connection and do it. This is the main function of the worker process."""
+    """Run the API's worker process: receive one function and its arguments from the caller, and call it.
+
+    ``descriptor`` is the file descriptor of the connection to the caller. Any exception is sent back to the caller.
+    """
     os.set_inheritable(descriptor, False)
     connection = Connection(descriptor)
     caller = Caller(connection, caller_pid)

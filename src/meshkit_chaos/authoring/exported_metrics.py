@@ -35,7 +35,7 @@ def read_saved_metrics(path: Path) -> ExportedSeries:
 
 
 def read_configured_metrics(description: EnvironmentDescription) -> ExportedSeries | None:
-    """Read the saved metrics file that an environment names, or return None if it names none.
+    """Read the saved copy of a ``/metrics`` page that an environment file names, or return None if it names none.
 
     Raises UsageError if the file is unreadable, invalid, empty, or outside the environment file's directory.
     """

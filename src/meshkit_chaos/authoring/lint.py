@@ -32,7 +32,8 @@ def lint_files(
 ) -> tuple[list[Problem], dict[str, bytes]]:
     """Lint the files, and return their problems and the content of every file that was read, by path.
 
-    Queries are checked against a saved metrics page (``exposition``), a URL (``live``) or the members (``target``).
+    PromQL queries are checked against the metrics in a saved file (``exposition``), at a URL (``live``), or of the
+    environment's members (if ``target`` is set).
     """
     problems: list[Problem] = []
     sources: dict[str, bytes] = {}
@@ -72,7 +73,11 @@ def _find_default_files() -> tuple[Path, ...]:
 
 @dataclasses.dataclass(frozen=True, slots=True, kw_only=True)
 class _LintContext:
-    """What files are checked against: an overriding environment file, the exported metrics, and a check of the plan."""
+    """The inputs that the linter checks scenario files against.
+
+    ``environment_file`` overrides the environment that a file names, ``exported`` holds the metrics that exist, and
+    ``check_plan`` finds reasons why a scenario cannot run in the environment.
+    """
 
     environment_file: Path | None
     exported: ExportedSeries | None

@@ -47,9 +47,10 @@ def _read_text(file: Path) -> str:
 
 
 def append_scenario(sketch: ScenarioSketch, file: Path, text: str, description: EnvironmentDescription) -> tuple[str, Scenario]:
-    """Return the file's text with the sketched scenario appended, and that scenario as it will be loaded.
+    """Return the scenario file's text with a new scenario appended, and that scenario as it will be loaded.
 
-    Raises DocumentError if the result has lint errors, and UsageError if the scenario cannot be inserted into the text.
+    ``sketch`` describes the new scenario. Raises DocumentError if the result has lint errors, and UsageError if the scenario
+    cannot be inserted into the text.
     """
     from meshkit_chaos.config.yaml_insertion import append_under_key, has_spaced_items, keys_at  # noqa: PLC0415  # start-up time
     from meshkit_chaos.environments.static_feasibility import find_static_rejections  # noqa: PLC0415  # start-up time

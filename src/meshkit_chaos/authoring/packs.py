@@ -25,16 +25,17 @@ class Pack:
 
     @property
     def name(self) -> str:
+        """The name of the set of ready-made scenarios, which is the name of its directory."""
         return self.folder.name
 
     @property
     def about(self) -> str:
-        """The pack's one-line description, which is the heading of its README."""
+        """The one-line description of this set of ready-made scenarios, which is the heading of its README."""
         heading = (self.folder / _README).read_text(encoding="utf-8").partition("\n")[0]
         return heading.removeprefix("# ")
 
     def read_files(self) -> dict[str, str]:
-        """Return the text of each file of the pack, by relative path."""
+        """Return the text of each ready-made scenario, test and environment file in the pack, by relative path."""
         return dict(sorted(_read_tree(self.folder, "")))
 
 
@@ -49,13 +50,16 @@ def _read_tree(folder: Traversable, prefix: str) -> Iterator[tuple[str, str]]:
 
 
 def list_packs() -> tuple[Pack, ...]:
-    """Return all bundled packs, sorted by name."""
+    """Return all packs (sets of ready-made scenarios for one system) that ship with the tool, sorted by name."""
     folders = (importlib.resources.files("meshkit_chaos") / "packs").iterdir()
     return tuple(sorted((Pack(one) for one in folders if (one / _README).is_file()), key=lambda pack: pack.name))
 
 
 def find_pack(name: str) -> Pack:
-    """Return the pack with this name. Raises UsageError, listing the available packs, if there is none."""
+    """Return the pack (the set of ready-made scenarios for one system) with this name.
+
+    Raises UsageError, listing the available packs, if there is none.
+    """
     known = {pack.name: pack for pack in list_packs()}
     if name in known:
         return known[name]

@@ -18,9 +18,10 @@ _EXAMPLE = 'for example, "src/election/": [leadership]'
 
 
 def parse_module_table(data: bytes, *, path: str, modules: Collection[str] | None) -> ModuleTable:
-    """Parse the YAML table that maps path patterns to modules. Raise DocumentError with every problem found.
+    """Parse the YAML table that maps source path patterns to modules of the system under test.
 
-    ``modules`` holds the module names that scenarios use, or None if they are unknown.
+    ``modules`` holds the module names that scenarios use, or None if they are unknown. Raises DocumentError with every problem
+    found.
     """
     composed = parse_yaml(data, path=path)
     problems = [problem for problem in composed.problems if problem.severity == "error"]
@@ -35,7 +36,10 @@ def parse_module_table(data: bytes, *, path: str, modules: Collection[str] | Non
 
 
 def _find_table_problems(root: YamlNode, modules: Collection[str] | None) -> Iterator[tuple[YamlNode, str, str]]:
-    """Yield the YAML node, message and hint for each malformed row or unknown module in the table."""
+    """Yield the YAML node, message and hint for each error in the table that maps source paths to modules.
+
+    An error is a malformed row, or a module that is not in ``modules``.
+    """
     if not isinstance(root.children, dict):
         yield root, "expected a mapping from paths to lists of modules", _EXAMPLE
         return
@@ -49,7 +53,10 @@ def _find_table_problems(root: YamlNode, modules: Collection[str] | None) -> Ite
 
 
 def select_affected_scenarios(scenarios: Sequence[Scenario], table: ModuleTable, paths: Sequence[str]) -> tuple[Scenario, ...]:
-    """Return the scenarios whose modules the changed paths affect, or all scenarios if a path is not in the table."""
+    """Return the scenarios that test the modules to which the changed source ``paths`` belong.
+
+    ``table`` maps path patterns to modules. If a path is not in the table, all scenarios are returned.
+    """
     touched: set[str] = set()
     for path in paths:
         rows = [modules for pattern, modules in table.items() if _matches_path(pattern, path)]

@@ -35,9 +35,9 @@ _NEAR_LIMIT_STDDEVS: Final = 3.0
 
 
 class RunTally(NamedTuple):
-    """Summary statistics of runs: their count, and the count, sum and sum of squares of their times.
+    """Summary statistics of runs: their count, and the count, sum and sum of squares of their recovery times.
 
-    Each time is the logarithm of its ratio to the limit, so 0 means exactly at the limit.
+    Each time is the logarithm of its ratio to the objective's limit, so 0 means exactly at the limit.
     """
 
     runs: int = 0
@@ -47,7 +47,7 @@ class RunTally(NamedTuple):
 
     @property
     def mean(self) -> float:
-        """The mean logarithmic time of the timed runs."""
+        """The mean of the logarithmic recovery times, over the runs that measured one."""
         return self.total / self.timed
 
     @property
@@ -57,7 +57,10 @@ class RunTally(NamedTuple):
 
 
 def tally_run(result: ObjectiveResult) -> RunTally:
-    """Return the tally for a single run, including its time if that has an upper bound and a limit."""
+    """Return the summary statistics for a single run, which can be added to those of other runs.
+
+    They include the run's recovery time only if it has an upper bound and the objective has a limit.
+    """
     if result.lo is None or not result.hi or not result.limit:
         return RunTally(runs=1)
     time = log((result.lo + result.hi) / 2 / result.limit)
@@ -66,6 +69,7 @@ def tally_run(result: ObjectiveResult) -> RunTally:
 
 
 def sum_tallies(tallies: Iterable[RunTally]) -> RunTally:
+    """Add up the run counts and recovery time statistics of several groups of runs."""
     return RunTally(*map(sum, zip(*tallies, strict=True)))
 
 
@@ -77,7 +81,7 @@ def log_sum_exp(logarithms: Iterable[float]) -> float:
 
 
 class FailureRates(NamedTuple):
-    """The fit of a failure-rate hypothesis to the observed runs.
+    """How well a hypothesis about a scenario's failure rate before and after a commit fits the observed runs.
 
     ``evidence`` is the log probability of the runs. ``before`` and ``after`` are the probabilities that another run fails,
     before and after the commit.
@@ -111,7 +115,10 @@ def _log_likelihood(rate: float, passes: int, failures: int) -> float:
 
 
 def _marginalize(cases: list[tuple[float, float, float]]) -> FailureRates:
-    """Combine cases of (log weight, rate before, rate after) into the total evidence and the posterior mean rates."""
+    """Average over hypotheses about the failure rate before and after a commit.
+
+    Each case is (log weight, rate before, rate after). The result holds the total log evidence and the posterior mean rates.
+    """
     evidence = log_sum_exp(weight for weight, _, _ in cases)
     return FailureRates(
         evidence,
@@ -121,7 +128,9 @@ def _marginalize(cases: list[tuple[float, float, float]]) -> FailureRates:
 
 
 def slowdown_evidence(before: RunTally, after: RunTally) -> float:
-    """Return the log Bayes factor for the times having become longer, or 0 if either side has no times.
+    """Return the log Bayes factor for recovery times being longer ``after`` a commit than ``before`` it.
+
+    The result is 0 if either side has no times.
 
     Source: M. Gönen and others, *The Bayesian two-sample t test*, The American Statistician 59 (2005) 252-257.
     """
@@ -136,7 +145,10 @@ def slowdown_evidence(before: RunTally, after: RunTally) -> float:
 
 
 def is_near_limit(passes: RunTally) -> bool:
-    """Return whether passing runs are so close to the limit that slowness explains why other runs fail."""
+    """Return whether the recovery times of passing runs are close to the objective's limit.
+
+    If they are, ordinary variation in the times explains why other runs fail.
+    """
     if not passes.timed:
         return False
     variance = (passes.squared_deviations + _PRIOR_RUNS * _PRIOR_STDDEV**2) / (passes.timed - 1 + _PRIOR_RUNS)

@@ -50,10 +50,10 @@ class BisectOptions:
 def find_failed_night(
     options: CommitOptions, name: str | None, *, history: str, branch: str | None, new: bool
 ) -> RecordedFailure | None:
-    """Find a failed nightly run in the history to bisect, or return None.
+    """Find a failed nightly run in the history whose cause can be searched with bisect, or return None.
 
-    With ``new``, only first failures count. A scenario that is requested by ``name`` may have passed since, because a rare
-    failure does not occur every night.
+    With ``new``, only a failure that directly follows a pass counts. A scenario that is requested by ``name`` may have passed
+    since, because a rare failure does not occur in every nightly run.
     """
     from meshkit_chaos.bisect.inputs_from_history import find_recorded_failures  # noqa: PLC0415  # only needed with a history
 
@@ -70,7 +70,10 @@ def find_failed_night(
 
 
 def run_bisect(options: CommitOptions, search: BisectOptions, night: RecordedFailure | None) -> BisectResult:
-    """Search the commits between a good and a bad one, resuming earlier runs, and write the result files."""
+    """Search for the commit that made a scenario fail, resuming an earlier search, and write the result files.
+
+    ``failure`` is a failed nightly run from the history, which provides defaults such as the good and the bad commit.
+    """
     from meshkit_chaos.bisect.html_report import render_bisect_page  # noqa: PLC0415  # start-up time
 
     good_ref = search.good or (night.good if night else "")
@@ -126,7 +129,7 @@ def _select_scenario(runner: CommitRunner, name: str | None) -> Scenario:
 
 
 def _build_search_settings(scenario: Scenario, options: BisectOptions, night: RecordedFailure | None) -> SearchSettings:
-    """Build the search settings from the command line, then the scenario, then the failed nightly run.
+    """Build the settings of a bisect search from the command line, the scenario and the recorded failure, in that order.
 
     Raises UsageError if the objective is unknown, or if a limit is given and the objective is ambiguous.
     """
@@ -160,7 +163,11 @@ def _build_search_settings(scenario: Scenario, options: BisectOptions, night: Re
 
 
 def _result_notes(edits: Sequence[Commit], night: RecordedFailure | None, stopped: str) -> Iterator[str]:
-    """Yield notes for the bisect result on changed YAML files, other changes, and why the search stopped early."""
+    """Yield caveats to show with the result of a bisect search.
+
+    They name the commits that changed the scenario or environment file, what else changed before the failed nightly run, and
+    why the search stopped early.
+    """
     if edits:
         yield (
             f"The scenario file or its environment changed in {format_list(map(str, edits))}. Every build ran with the newest "

@@ -56,9 +56,10 @@ def default_pair_count(objectives: int) -> int:
 
 
 def find_differences(trials: Mapping[str, Sequence[TrialPair]]) -> tuple[BuildDifference, ...]:
-    """Compare the base and the head build in every objective. ``trials`` holds (base, head) pairs by scenario.
+    """Compare the runs of the base and the head build statistically, and return the result for every objective.
 
-    A scenario whose runs had no verdict is reported as undecided, never as the same.
+    ``trials`` holds pairs of runs (base, head) by scenario. A scenario whose runs had no verdict is reported as undecided,
+    never as the same.
     """
     targets = [
         (scenario, objective)
@@ -100,9 +101,9 @@ def _compare_objective(scenario: str, objective: str, pairs: Sequence[TrialPair]
 def _classify_difference(
     base_failures: int, head_failures: int, runs: int, low: float, high: float, level: float
 ) -> tuple[DifferenceKind, str] | None:
-    """Classify and describe how the head differs from the base, or return None if no difference was found.
+    """Classify and describe how the head build differs from the base build, or return None if no difference was found.
 
-    ``low`` and ``high`` bound how much longer the head takes, in nanoseconds.
+    ``low`` and ``high`` bound how much longer the head takes to recover, in nanoseconds. ``level`` is the significance level.
     """
     counts = f"in {head_failures} of {runs} runs (base: {base_failures})"
     if fisher_p_value(old_failures=base_failures, old_runs=runs, new_failures=head_failures, new_runs=runs) <= level:
@@ -118,7 +119,11 @@ def _classify_difference(
 
 
 def _describe_no_difference(results: _ResultPairs, bound: float, level: float) -> tuple[DifferenceKind, str]:
-    """Report that the builds are the same to within ``bound`` nanoseconds, or undecided if there are too few runs."""
+    """Return the kind and the description of a comparison that found no difference between two builds.
+
+    The builds are the same to within ``bound`` nanoseconds, or undecided if there are too few runs for the significance
+    ``level``.
+    """
     runs = f"{format_count(len(results), 'run')} of each build"
     if not _signed_rank_cutoff(len(results), level):
         return "undecided", f"too few runs to detect any difference: {runs}"
@@ -138,10 +143,10 @@ def _format_shift(low: float, high: float) -> str:
 
 
 def _shift_bounds(results: _ResultPairs, level: float) -> tuple[float, float]:
-    """Return bounds on how much longer the head takes, each wrong with a probability of at most ``level``.
+    """Return confidence bounds on how much longer the head build takes to recover than the base build, in nanoseconds.
 
-    They delimit the shifts that Wilcoxon's signed-rank test does not reject. Source: M. Hollander and D. A. Wolfe,
-    *Nonparametric Statistical Methods* (1973), section 3.3.
+    Each bound is wrong with a probability of at most ``level``. They delimit the shifts that Wilcoxon's signed-rank test does
+    not reject. Source: M. Hollander and D. A. Wolfe, *Nonparametric Statistical Methods* (1973), section 3.3.
     """
     timed = [(base, head) for base, head in results if base.lo is not None and head.lo is not None]
     rank = _signed_rank_cutoff(len(timed), level)
@@ -153,7 +158,10 @@ def _shift_bounds(results: _ResultPairs, level: float) -> tuple[float, float]:
 
 
 def _minimum_excess(first: ObjectiveResult, second: ObjectiveResult) -> float:
-    """Return a lower bound on how much longer the first time is than the second, or -inf if there is no bound."""
+    """Return a lower bound on how much longer the first recovery time is than the second, or -inf if there is none.
+
+    Each time is only known as an interval.
+    """
     return -inf if first.lo is None or second.hi is None else first.lo - second.hi
 
 

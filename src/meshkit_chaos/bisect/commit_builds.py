@@ -63,10 +63,11 @@ class BuildRecipe(Struct, frozen=True, kw_only=True):
 def derive_recipe(
     environment: EnvironmentDescription, repository: SourceRepository, *, folder: Path, at: Commit
 ) -> BuildRecipe:
-    """Split an environment's binaries into those that come from the repository and those that stay fixed.
+    """Return how to build an environment's binaries for any commit of a repository.
 
-    ``folder`` is the directory of the environment file in the user's checkout. Raises UsageError if no binary comes from the
-    repository, or if one is built in a directory outside it.
+    The binaries are split into those that come from the repository, as of ``commit``, and those that stay fixed. ``folder`` is
+    the directory of the environment file in the user's checkout. Raises UsageError if no binary comes from the repository, or
+    if one is built in a directory outside it.
     """
     values = {f"var.{name}": text for name, text in environment.vars.items()}
     varied, fixed = [], []
@@ -98,9 +99,9 @@ def derive_recipe(
 def _binaries_at_commit(
     recipe: BuildRecipe, repository: SourceRepository, commit: Commit, worktree: Path
 ) -> Sequence[BinaryDescription]:
-    """Return the binaries to build, using the build commands from the commit's own environment file.
+    """Return the binaries to build for a commit, using the build commands from that commit's own environment file.
 
-    The recipe's commands are used if the commit's worktree has none that can be read.
+    The default commands in ``recipe`` are used if the commit's worktree has none that can be read.
     """
     file = worktree / recipe.document
     environment = load_environment(file.read_bytes(), path=str(file)).value if file.is_file() else None

@@ -34,7 +34,7 @@ class Commit(Struct, frozen=True, kw_only=True):
 
 
 def to_commit_set(indexes: Iterable[int]) -> CommitSet:
-    """Convert commit positions into a bit set."""
+    """Convert the positions of commits in a bisect range into a bit set, an integer with one bit per commit."""
     return sum(1 << position for position in set(indexes))
 
 
@@ -78,15 +78,24 @@ class CommitRange:
         }
 
     def contains(self, commit: int, ancestor: int) -> bool:
-        """Return whether the commit at position ``commit`` is ``ancestor`` or one of its descendants."""
+        """Return whether one commit contains another: it is that ``ancestor`` or descends from it.
+
+        Both commits are given by their position in the range.
+        """
         return bool(self.ancestors[commit] >> ancestor & 1)
 
     def parent_outside_range(self, commit: int) -> str:
-        """Return the id of a commit's first parent if it predates the range and is never run, or else an empty string."""
+        """Return the id of a commit's first parent if that parent is older than the bisected range, or else "".
+
+        Such a parent is never tested. ``commit`` is a position in the range.
+        """
         return next((name for name in self.commits[commit].parents[:1] if name not in self.position), "")
 
     def find_merge_commit(self, commit: int) -> int | None:
-        """Return the merge that brought a commit into the bad commit's mainline, or None if it was made there."""
+        """Return the position of the merge commit that brought a commit from a branch into the first-parent history.
+
+        That is the history of the range's newest (bad) commit. Return None if the commit was made directly on it.
+        """
         mainline = self.bad
         while self.contains(self.parents[mainline][0], commit):
             mainline = self.parents[mainline][0]

@@ -1,4 +1,4 @@
-"""Trials: single runs of a commit, reduced to the data that a bisect search or a comparison needs."""
+"""Single runs of a commit (trials), reduced to the data that a bisect search or a comparison needs."""
 
 from __future__ import annotations
 
@@ -15,7 +15,10 @@ _MAX_INTERVAL_SHARE: Final = 1 / 3
 
 
 class InjectionPoint(Struct, frozen=True, kw_only=True):
-    """The values that reproduce a run's injection: its seed, and its offset after the baseline in nanoseconds."""
+    """The values that reproduce a run's fault injection: the random seed, and the delay before the first fault.
+
+    ``moment`` is that delay, in nanoseconds after the baseline phase.
+    """
 
     seed: int
     moment: int = 0
@@ -41,9 +44,10 @@ class ObjectiveResult(Struct, frozen=True, kw_only=True):
 
 
 class CommitTrial(Struct, frozen=True, kw_only=True):
-    """One run of one commit in a bisect search or a comparison.
+    """The result of one scenario run against the build of one commit, in a bisect search or a comparison.
 
-    ``results`` holds only the objectives that the run decided, and ``problem`` explains why any others are missing.
+    ``aim`` holds the run's seed and injection time. ``results`` holds only the objectives that the run decided, and ``problem``
+    explains why any others are missing.
     """
 
     id: str
@@ -73,7 +77,7 @@ def extract_objective_results(verdict: Verdict) -> dict[str, ObjectiveResult]:
 
 
 def _straddles_limit(time: Measurement | None) -> bool:
-    """Return whether a measured time is a narrow interval that contains its limit."""
+    """Return whether a measured time is a narrow interval that contains the objective's limit, and so too close to call."""
     return (
         time is not None
         and time.hi is not None
@@ -82,20 +86,21 @@ def _straddles_limit(time: Measurement | None) -> bool:
 
 
 def _to_objective_result(time: Measurement | None, *, failed: bool) -> ObjectiveResult:
+    """Reduce an objective's measured time and outcome in one run to the result that bisect and compare store."""
     return ObjectiveResult(failed=failed, lo=time.lo, hi=time.hi, limit=time.limit) if time else ObjectiveResult(failed=failed)
 
 
 def explain_undecided(verdict: Verdict) -> str:
-    """Return the reason why a run left something undecided, or an empty string if it did not.
+    """Return why an objective or check of a run neither passed nor failed, or an empty string if all were decided.
 
-    Findings that are not about objectives take precedence, because they explain more.
+    Checks that are not about objectives take precedence, because they explain more.
     """
     undecided = [one for one in verdict.findings if one.verdict not in ("pass", "fail") and not one.informational]
     return min(undecided, key=lambda one: one.about == "objective").sentence if undecided else ""
 
 
 def with_limit(trial: CommitTrial, limit: int) -> CommitTrial:
-    """Return the trial as if every timed objective had this limit, in nanoseconds."""
+    """Return the result of a commit's run, evaluated again as if every timed objective had this limit in nanoseconds."""
     results = {
         name: one if one.lo is None else structs.replace(one, failed=one.hi is None or one.lo > limit, limit=limit)
         for name, one in trial.results.items()

@@ -19,10 +19,10 @@ from meshkit_chaos.json_codec import decode, encode
 
 
 class TrialStore:
-    """The stored trials of one bisect search.
+    """The on-disk store of the results of all runs (trials) that one bisect search has made on its commits.
 
-    ``question`` holds everything that determines what a run of a commit shows, and identifies the search. Trials of commits
-    that are not in ``commits`` are ignored.
+    ``question`` holds everything that determines what a run of a commit shows, and identifies the search. Runs of commits that
+    are not in ``commits`` are ignored.
     """
 
     def __init__(self, folder: Path, *, question: object, commits: Container[str]) -> None:
@@ -32,15 +32,15 @@ class TrialStore:
 
     @property
     def trials(self) -> list[CommitTrial]:
-        """The trials of the commits in the search, oldest first."""
+        """The stored results of the runs of the commits in this bisect search, oldest first."""
         return [trial for _, trial in sorted(self._trials.items()) if trial.commit in self._commits]
 
     def add(self, trial: CommitTrial) -> None:
-        """Save a trial to disk."""
+        """Save the result of one run of a commit to disk."""
         self._keep(f"{self._prefix}{trial.id}.json", trial)
 
     def sync_with(self, shared: FileStore) -> None:
-        """Copy trials in both directions, so that this store and the shared store both have all of them.
+        """Copy the results of a bisect search's runs to and from a store that machines share, so that both have all of them.
 
         Raises HistoryProblem or JournalDamaged.
         """
@@ -51,17 +51,17 @@ class TrialStore:
             shared.add({name: encode(self._trials[name]) for name in local_only})
 
     def _keep(self, name: str, trial: CommitTrial) -> None:
-        """Write a trial to the local directory under this name, and keep it in memory."""
+        """Write the result of one run of a commit to the local directory under this file name, and keep it in memory."""
         self._store.add({name: encode(trial)})
         self._trials[name] = trial
 
     def _list_trial_files(self, store: FileStore) -> set[str]:
-        """Return the names of the files in a store that belong to this search."""
+        """Return the names of the files in a store that hold run results of this bisect search."""
         return {name for name in store.names() if name.startswith(self._prefix)}
 
 
 def _load_trial(store: FileStore, name: str) -> CommitTrial:
-    """Load a trial from a file in a store. Raise JournalDamaged if the file is invalid."""
+    """Load the result of one run of a commit from a file in a store. Raises JournalDamaged if the file is invalid."""
     try:
         return decode(store.read(name), CommitTrial)
     except (msgspec.MsgspecError, ValueError) as error:

@@ -78,7 +78,7 @@ class CommitOptions:
 class CommitRunner:
     """A runner that builds a commit and runs a scenario against that build.
 
-    ``documents`` lists those of the scenario and environment files that are in the repository, as paths from its root.
+    ``documents`` lists the scenario and environment files that the repository tracks, as paths from its root.
     """
 
     options: CommitOptions
@@ -88,7 +88,10 @@ class CommitRunner:
     builds: BuildCache
 
     def check_permitted(self, scenarios: Sequence[Scenario]) -> None:
-        """Raise CannotRun if a secret is missing or a command is not allowed. Call this before building anything."""
+        """Raise CannotRun if a secret is missing, or if the user has not allowed a build or scenario command.
+
+        Call this before building anything.
+        """
         if not self.options.allow_commands:
             binaries = self.environment.binaries.values()
             reject_commands(
@@ -103,8 +106,9 @@ class CommitRunner:
             add_redactor(place.redactor.text)
 
     def run(self, scenario: Scenario, commit: Commit, *, aim: InjectionPoint, purpose: TrialPurpose) -> CommitTrial:
-        """Run a scenario once against a commit's build, record the run as usual, and return the trial.
+        """Run a scenario once against a commit's build, record the run as usual, and return its result.
 
+        ``aim`` holds the seed and the injection time, and ``purpose`` is why the bisect search or comparison needs the run.
         Raises CannotRun, EnvironmentDirty, and KeyboardInterrupt after a rollback.
         """
         clock, environment = SystemClock(), self.builds.deployed(self.environment, commit)
@@ -147,7 +151,7 @@ class CommitRunner:
 
 
 class _SilentListener:
-    """A campaign listener that prints nothing, because the command logs one line for each of its many runs."""
+    """A listener for the progress of scenario runs that prints nothing, because the command logs one line for each run."""
 
     def on_run_started(self, scenario: Scenario, number: int) -> None: ...
     def on_verdict(self, verdict: Verdict) -> None: ...
@@ -160,7 +164,7 @@ def this_machine() -> str:
 
 
 def describe_trial(trial: CommitTrial, objective: str = "") -> str:
-    """Describe a trial's verdict and measured time for one objective, by default the first that failed."""
+    """Describe one run of a commit by the verdict and measured time of one objective, by default the first that failed."""
     results = [result for name, result in trial.results.items() if objective in ("", name)]
     if not results:
         return f"no verdict: {trial.problem}"
@@ -186,10 +190,10 @@ def _raise_if_stopped_early(out: Path, verdict: Verdict, *, signalled: bool) -> 
 
 @contextmanager
 def open_commit_runner(options: CommitOptions, repository: SourceRepository, *, documents_of: Commit) -> Iterator[CommitRunner]:
-    """Provide a runner for commits, with the scenario and environment files as of the commit ``documents_of``.
+    """Provide a runner that builds commits and runs scenarios on them, for ``bisect`` and ``compare``.
 
-    Tracked files, and the programs next to them, are read from a worktree of that commit. Untracked files are read from the
-    checkout.
+    It uses the scenario and environment files as of the commit ``documents_of``. Tracked files, and the programs next to them,
+    are read from a worktree of that commit. Untracked files are read from the checkout.
     """
     with ExitStack() as stack:
         for number in (signal.SIGTERM, signal.SIGHUP):
@@ -237,9 +241,10 @@ def _with_secrets_from(folder: Path, environment: EnvironmentDescription) -> Env
 
 
 def _recover_last_run(out: Path) -> None:
-    """Wait for the watchdog to roll back a run that was killed, or roll it back here if the watchdog is dead too.
+    """Make sure that the newest run in ``out`` is rolled back, before an interrupted bisect or comparison resumes.
 
-    Raises EnvironmentDirty if the run cannot be rolled back.
+    The function waits for the run's watchdog process, or rolls the run back itself if the watchdog is dead too. Raises
+    EnvironmentDirty if the run cannot be rolled back.
     """
     last = max((out / RECORDS).glob("*"), default=None)
     for _ in range(_RECOVERY_ATTEMPTS):

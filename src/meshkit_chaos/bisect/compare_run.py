@@ -32,7 +32,7 @@ from meshkit_chaos.text_formatting import format_count, format_list
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class CompareOptions:
-    """The options of a comparison: the two commits, the budget of runs and time, and the injection offsets."""
+    """The options for comparing two builds: their commits, the budget of runs and time, and when to inject faults."""
 
     base: Commit
     head: Commit
@@ -86,7 +86,11 @@ def run_comparison(
 
 
 def _comparison_notes(repository: SourceRepository, comparison: CompareOptions, documents: Sequence[Path]) -> Iterator[str]:
-    """Yield notes on ways in which the two builds may differ from the change that the user means to compare."""
+    """Yield warnings that a comparison of two commits may not test exactly the change that the user intends.
+
+    They cover changes to the scenario or environment files (``documents``), new commits on the base branch, and uncommitted
+    changes.
+    """
     if repository.commits_touching(comparison.base, comparison.head, documents):
         yield (
             "The scenario file or its environment also changed. Apart from the build commands, those changes are not compared."
@@ -124,6 +128,7 @@ def _compare_builds(
     """
 
     def nothing_to_run(reason: str) -> CompareResult:
+        """Return a passing comparison result which states the ``reason`` why no run was needed."""
         return CompareResult(
             base=comparison.base, head=comparison.head, verdict="pass", sentence=f"Nothing to run: {reason}", notes=notes
         )

@@ -35,14 +35,20 @@ _NEGLIGIBLE: Final = 1e-5
 
 
 class SeriesKey(NamedTuple):
-    """The key of a series of comparable runs: the machine, the seed and the injection offset."""
+    """The key of a series of runs that a bisect search may compare: they share the machine, seed and injection time.
+
+    ``aim`` holds the seed and the injection time.
+    """
 
     machine: str
     aim: InjectionPoint
 
 
 class CommitRuns(NamedTuple):
-    """The tallies of the passed and the failed runs of one commit in one series, or of several commits together."""
+    """Summary statistics of the passed and of the failed runs of one commit in a bisect search.
+
+    They cover runs with the same machine, seed and injection time. The statistics of several commits can be added up.
+    """
 
     passed: RunTally
     failed: RunTally
@@ -58,7 +64,11 @@ Observations = Mapping[SeriesKey, Mapping[int, CommitRuns]]
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class _SuspectGroup:
-    """Suspects that split the runs in the same way, with the evidence that later runs fail more or are slower."""
+    """A group of commits that may have caused a failure, and that the runs so far cannot tell apart.
+
+    Every tested build contains either all of these commits or none. ``fails_more`` and ``slower`` are the log evidence that
+    builds with them fail more often or recover more slowly. ``narrow_passes`` is whether those builds pass only narrowly.
+    """
 
     commits: CommitSet
     rates: dict[SeriesKey, FailureRates]
@@ -69,10 +79,10 @@ class _SuspectGroup:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Posterior:
-    """The probability distribution over which commit is the culprit, given the runs so far.
+    """The probability distribution over which commit caused a failure, given the runs of a bisect search so far.
 
-    ``groups`` pairs each group of suspects with the probability of each single commit in it. ``no_culprit`` is the probability
-    that nothing changed.
+    ``groups`` pairs each group of candidate commits with the probability of each single commit in it. ``no_culprit`` is the
+    probability that nothing changed. ``steady`` holds the failure rates under that hypothesis.
     """
 
     groups: tuple[tuple[_SuspectGroup, float], ...]
@@ -80,17 +90,18 @@ class Posterior:
     steady: dict[SeriesKey, FailureRates]
 
     def probability_of(self, commits: CommitSet) -> float:
-        """Return the probability that the culprit is one of these commits."""
+        """Return the probability that one of these commits caused the failure."""
         return sum(per_commit * (group.commits & commits).bit_count() for group, per_commit in self.groups)
 
     def commit_probabilities(self) -> dict[int, float]:
-        """Return the probability of being the culprit for each suspect, by commit position."""
+        """Return the probability that each candidate commit caused the failure, by the commit's position in the range."""
         return {commit: per_commit for group, per_commit in self.groups for commit in iter_positions(group.commits)}
 
     def information_gains(self, series: SeriesKey, builds: Sequence[CommitSet]) -> list[float]:
-        """Return how much one more run of each build is expected to reveal about the culprit, as mutual information.
+        """Return how much one more run of each build is expected to reveal about which commit caused the failure.
 
-        Each build is given as the set of commits that it contains.
+        The measure is mutual information. Each build is given as the set of commits that it contains. ``series`` is the
+        machine, seed and injection time of that run.
         """
         steady = self.steady[series].after
         fails, noise = self.no_culprit * steady, self.no_culprit * _binary_entropy(steady)
@@ -109,7 +120,9 @@ class Posterior:
                 )
 
         def gain(build: CommitSet) -> float:
-            """Return the mutual information between the culprit and the outcome of one run of this build."""
+            """Return the mutual information between which commit caused the failure and the outcome of one
+            run of this build.
+            """
             build_fails, build_noise = fails, noise
             for commits, more_fails, more_noise in effects:
                 inside = (commits & build).bit_count()
@@ -121,9 +134,10 @@ class Posterior:
 
 
 def infer_culprit(history: CommitRange, suspects: CommitSet, observed: Observations) -> Posterior:
-    """Compute the probability of each suspect being the commit at which runs started to fail.
+    """Compute the probability of each candidate commit (suspect) being the one at which runs started to fail.
 
-    Slower times count against a commit only if they explain the failures.
+    ``observed`` holds the statistics of the runs so far. Slower recovery times count against a commit only if they explain the
+    failures.
     """
     groups, steady = _partition_suspects(history, suspects, observed)
     anywhere = log_sum_exp(group.slower + log(group.commits.bit_count() / suspects.bit_count()) for group in groups)
@@ -136,7 +150,10 @@ def infer_culprit(history: CommitRange, suspects: CommitSet, observed: Observati
 
 
 def infer_worsening_commit(history: CommitRange, suspects: CommitSet, observed: Observations) -> Posterior:
-    """Compute the probability of each suspect being a commit at which runs became slower, failed more, or both."""
+    """Compute the probability of each candidate commit (suspect) having made runs slower, fail more often, or both.
+
+    ``observed`` holds the statistics of the runs so far.
+    """
     groups, steady = _partition_suspects(history, suspects, observed)
     evidence = [log_sum_exp([group.fails_more, group.slower, group.fails_more + group.slower]) - log(3) for group in groups]
     return _apply_bayes_rule(groups, evidence, steady, no_culprit_prior=_NO_SECOND_STEP_PRIOR)
@@ -149,7 +166,11 @@ def _apply_bayes_rule(
     *,
     no_culprit_prior: float,
 ) -> Posterior:
-    """Combine each group's log evidence with the prior, in which all suspects are equally likely, into a posterior."""
+    """Return the posterior probability that each candidate commit caused the failure.
+
+    ``evidence`` holds the log evidence for each group of commits. In the prior, all commits are equally likely, and
+    ``no_culprit_prior`` is the probability that none is the cause. ``steady`` holds the failure rates under that hypothesis.
+    """
     prior = log((1 - no_culprit_prior) / sum(group.commits.bit_count() for group in groups))
     weighted = [(group, prior + one) for group, one in zip(groups, evidence, strict=True)]
     total = log_sum_exp([log(no_culprit_prior), *(weight + log(group.commits.bit_count()) for group, weight in weighted)])
@@ -163,9 +184,10 @@ def _apply_bayes_rule(
 def _partition_suspects(
     history: CommitRange, suspects: CommitSet, observed: Observations
 ) -> tuple[list[_SuspectGroup], dict[SeriesKey, FailureRates]]:
-    """Split the suspects into groups that no run distinguishes, and compute the evidence for each group.
+    """Split the candidate commits of a bisect search into groups that no run so far can tell apart.
 
-    Also return each series' failure rates under the hypothesis that nothing changed.
+    Return the groups, each with the evidence that it caused the failure. Also return the failure rates under the hypothesis
+    that nothing changed, for each combination of machine, seed and injection time.
     """
     steady = {series: fit_constant_rate(*_merge_runs(runs.values()).counts) for series, runs in observed.items()}
     parts = [suspects]
@@ -178,7 +200,11 @@ def _partition_suspects(
 def _evaluate_group(
     commits: CommitSet, later: CommitSet, observed: Observations, steady: Mapping[SeriesKey, FailureRates]
 ) -> _SuspectGroup:
-    """Compute the evidence that runs of the ``later`` commits fail more often or are slower than other runs."""
+    """Compute the evidence that a group of commits caused a failure, for a bisect search.
+
+    ``later`` holds the commits that contain the group. The evidence measures whether their runs fail more often or are slower
+    than the other runs. ``steady`` holds the failure rates under the hypothesis that nothing changed.
+    """
     rates, slower, narrow = {}, 0.0, False
     for series, runs in observed.items():
         before = _merge_runs(one for commit, one in runs.items() if not later >> commit & 1)
@@ -192,7 +218,7 @@ def _evaluate_group(
 
 
 def _merge_runs(tallies: Iterable[CommitRuns]) -> CommitRuns:
-    """Add up the tallies of passed and failed runs of several commits."""
+    """Add up the statistics of the passed and of the failed runs of several commits."""
     runs = list(tallies)
     return CommitRuns(sum_tallies([one.passed for one in runs]), sum_tallies([one.failed for one in runs]))
 

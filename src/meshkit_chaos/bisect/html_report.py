@@ -59,7 +59,7 @@ def _draw_scale(axis: TimeAxis, limit: int) -> Markup:
 
 
 def _draw_commit_row(tried: TriedCommit, axis: TimeAxis, limit: int) -> Markup:
-    """Draw the run times of one commit as an SVG row, with grid lines and the limit."""
+    """Draw the recovery times of one commit's runs as a row of the bisect report's SVG chart, with grid and limit."""
     height = min(max(_MIN_ROW_HEIGHT, _HEIGHT_PER_RUN * len(tried.runs)), _MAX_ROW_HEIGHT)
     grid = [svg.vertical_line(axis.at(at), top=0, bottom=height, class_="grid") for at, _ in axis.ticks(6)]
     marks = [
@@ -72,9 +72,9 @@ def _draw_commit_row(tried: TriedCommit, axis: TimeAxis, limit: int) -> Markup:
 
 
 def _draw_run_mark(run: ObjectiveResult, lo: int, axis: TimeAxis, *, y: float) -> Markup:
-    """Draw one run's time interval as a horizontal line with a tooltip.
+    """Draw the interval of one run's recovery time as a horizontal SVG line with a tooltip.
 
-    An unbounded time extends to the right edge.
+    A time without an upper bound extends to the right edge.
     """
     end, kind = (100.0, "endless") if run.hi is None else (axis.at(run.hi), "run")
     tip = svg.element("title", f"{run.verdict}: {format_measured_time(lo, run.hi)}")

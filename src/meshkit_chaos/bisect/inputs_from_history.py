@@ -29,11 +29,12 @@ _SEVERITIES: Final = ("low", "medium", "high", "critical")
 
 
 class RecordedFailure(Struct, frozen=True, kw_only=True):
-    """A scenario's newest failure in the history, with the commit range and injection points for bisecting it.
+    """A scenario's newest failure in the history, with the inputs for a bisect search for its cause.
 
-    ``failed`` is the failed result. ``good`` and ``bad`` are commits, and are empty if the history has none. ``window`` is the
-    injection window in nanoseconds. ``current`` is true if no pass followed the failure, and ``first`` if it also directly
-    followed a pass. ``besides`` lists what else changed.
+    ``failed`` is the failed result. ``good`` and ``bad`` are commits, and are empty if the history has none. ``aims`` holds the
+    seeds and injection times of failed runs, and ``window`` is the range of possible injection times in nanoseconds.
+    ``current`` is true if no pass followed the failure, and ``first`` if it also directly followed a pass. ``besides`` lists
+    what else changed.
     """
 
     failed: PastScenario
@@ -65,7 +66,10 @@ def find_recorded_failures(
 
 
 def _load_results(reader: HistoryReader, query: ResultQuery) -> list[PastScenario]:
-    """Load the passes and failures that name a commit, from the cluster that failed last if it has earlier results."""
+    """Load the passed and failed results from the history that name a commit, as input for a bisect search.
+
+    If the cluster that failed last has earlier results, only that cluster's results are used.
+    """
     failed = reader.results(structs.replace(query, verdicts=("fail",), newest=1))
     in_cluster = reader.results(restrict_to_cluster(cluster_of(failed[0]), query)) if failed and cluster_of(failed[0]) else ()
     results = reader.results(query) if is_single_fanout(in_cluster) else in_cluster
@@ -73,7 +77,10 @@ def _load_results(reader: HistoryReader, query: ResultQuery) -> list[PastScenari
 
 
 def _analyze_failure(results: Sequence[PastScenario]) -> RecordedFailure | None:
-    """Describe the newest failure among a scenario's results (newest first), or return None if none failed."""
+    """Derive the inputs for a bisect search from the newest failure among a scenario's results (newest first).
+
+    The inputs include the good and the bad commit. Return None if no result failed.
+    """
     failed = next((one for one in results if one.verdict == "fail"), None)
     if failed is None:
         return None
@@ -97,7 +104,10 @@ def _analyze_failure(results: Sequence[PastScenario]) -> RecordedFailure | None:
 
 
 def _find_good_and_bad(failed: PastScenario, results: Sequence[PastScenario]) -> tuple[PastScenario | None, PastScenario]:
-    """Return the last good and the first bad result for a failure. The good result is None if there is none."""
+    """Return the last result before a scenario started to fail and the first failed one, as the ends of a bisect range.
+
+    The good result is None if there is none.
+    """
     bad, good, _ = find_failure_streak(failed, results)
     change = find_explaining_change(find_lasting_changes(runs_oldest_first(results)).shifts, failed)
     if change is not None:

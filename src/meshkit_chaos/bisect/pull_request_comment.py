@@ -55,10 +55,10 @@ class _Comment(Struct):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class PullRequestClient:
-    """A GitHub API client that creates or updates the comparison comment on a repository's pull requests.
+    """A GitHub API client that creates or updates the comment with a build comparison on pull requests.
 
-    ``repository`` is the repository's API address. ``author`` is the login of the token, which is checked because anyone could
-    copy the marker into a comment.
+    ``repository`` is the repository's API address. ``author`` is the login of the token. It is checked because anyone could
+    copy the hidden marker that identifies the comment.
     """
 
     exchange: ChannelHttpClient
@@ -81,7 +81,7 @@ class PullRequestClient:
             yield "commented" if existing is None else "renewed", pull.html_url
 
     def _is_own_comment(self, comment: _Comment) -> bool:
-        """Return whether a comment starts with the marker and was written by the token's user."""
+        """Return whether this tool wrote a pull request comment: it starts with the hidden marker and has our author."""
         return comment.body.startswith(MARKER) and comment.user is not None and comment.user.login == self.author
 
     def _list_all(self, path: str, kind: type[list[_T]]) -> Iterator[_T]:

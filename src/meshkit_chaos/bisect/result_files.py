@@ -18,7 +18,8 @@ from meshkit_chaos.json_codec import convert
 class TriedCommit(Struct, frozen=True, kw_only=True):
     """A commit that a bisect search tried, with the results of its runs.
 
-    ``position`` is its index in the range, where the good commit is 0. ``after`` is true if it contains every suspect.
+    ``position`` is its index in the range, where the good commit is 0. ``after`` is true if it contains every commit that is
+    still suspected of causing the failure.
     """
 
     commit: Commit

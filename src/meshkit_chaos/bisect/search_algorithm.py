@@ -51,10 +51,10 @@ _RUNS_PER_BUILD: Final = 4
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SearchSettings:
-    """The settings of a bisect search.
+    """The settings of a bisect search for the commit that made a scenario fail.
 
-    ``aims`` holds the injection points that are known to fail, and ``window`` is the injection window for trying others. If
-    ``objective`` is empty, the first objective that fails is used.
+    ``aims`` holds the seeds and injection times that are known to cause the failure, and ``window`` is the range of injection
+    times from which to try others. If ``objective`` is empty, the first objective that fails is used.
     """
 
     certainty: float = 0.95
@@ -65,7 +65,7 @@ class SearchSettings:
 
 
 class NextRun(NamedTuple):
-    """The run that a bisect search needs next: the commit's position, the injection point and the purpose."""
+    """The run that a bisect search needs next: the commit's position, the seed and injection time (``aim``), and why."""
 
     commit: int
     aim: InjectionPoint
@@ -73,7 +73,10 @@ class NextRun(NamedTuple):
 
 
 class Suspects(NamedTuple):
-    """One commit, or several indistinguishable ones, with the reported certainty that they include the culprit."""
+    """The commits that a bisect search suspects of causing a failure, with its certainty that one of them did.
+
+    This is one commit, or several that runs cannot tell apart.
+    """
 
     commits: CommitSet
     certainty: float
@@ -84,7 +87,8 @@ class SearchState:
     """The current conclusion of a bisect search, and the run to make next.
 
     ``next_run`` is None when the search is over. ``steps`` holds other commits that made the scenario worse. ``aim`` is the
-    injection point at which it fails. ``likeliest`` holds the leading suspects while there is no conclusion.
+    seed and injection time at which the scenario fails. ``likeliest`` holds the most probable commits while there is no
+    conclusion.
     """
 
     outcome: SearchOutcome
@@ -96,15 +100,18 @@ class SearchState:
 
 
 def reported_certainty(probability: float) -> float:
-    """Convert a probability from the model into the more conservative certainty that is reported to users."""
+    """Convert the modelled probability that a commit caused a failure into the lower certainty that users are shown.
+
+    The odds are discounted, because the model is overconfident about rare failures.
+    """
     return probability / (probability + _ODDS_DISCOUNT * max(0.0, 1 - probability))
 
 
 class CulpritSearch:
-    """A probabilistic bisect search, which derives the suspects and the next run from the trials so far.
+    """A probabilistic bisect search for the commit that made a scenario fail.
 
-    ``builds`` maps each built commit to its digest, or to None if it does not build. ``build_cost`` is the cost of a build,
-    measured in runs.
+    From the runs so far (``trials``), it derives the likely commits and which run to make next. ``builds`` maps each built
+    commit to its digest, or to None if it does not build. ``build_cost`` is the cost of a build, measured in runs.
     """
 
     def __init__(
@@ -136,14 +143,14 @@ class CulpritSearch:
             self._usable |= behind & self._certain_suspects()
 
     def is_evidence(self, trial: CommitTrial) -> bool:
-        """Return whether a trial counts as evidence, because it has a result for the objective being searched.
+        """Return whether a run of a commit counts as evidence, because it has a result for the objective being bisected.
 
-        Until the failing objective is known, a trial counts only if it has results for all objectives.
+        Until the failing objective is known, a run counts only if it has results for all objectives.
         """
         return self.objective in trial.results if self.objective else bool(trial.results) and not trial.problem
 
     def state(self) -> SearchState:
-        """Return the search's current conclusion and the run to make next."""
+        """Return the bisect search's current conclusion about which commit caused the failure, and the run to make next."""
         state = self._compute_state()
         if state.next_run is None or not self.trials or not self._lacks_verdict(self.trials[-1]):
             return state
@@ -151,7 +158,10 @@ class CulpritSearch:
         return replace(state, next_run=state.next_run._replace(commit=self.history.bad))
 
     def _compute_state(self) -> SearchState:
-        """Derive the outcome, the suspects and the next run from the trials, by the current phase of the search."""
+        """Derive the bisect search's outcome, the suspected commits and the next run from the runs so far.
+
+        The search reproduces the failure, narrows the range, confirms the result, and then checks for further regressions.
+        """
         if self._has_same_binaries(GOOD, self.history.bad):
             return SearchState(outcome="same-build")
         observed = self._collect_observations(self._usable)
@@ -179,7 +189,10 @@ class CulpritSearch:
         return SearchState(outcome=outcome, next_run=run, suspects=leader, steps=steps, aim=aim)
 
     def nearest_runnable(self, suspects: CommitSet) -> tuple[list[int], int]:
-        """Return the nearest runnable commits that lack the suspects, and the nearest one that contains them."""
+        """Return the nearest testable commits before the suspected commits, and the nearest one that contains them.
+
+        Commits are given by their position in the range. A commit that does not build, for example, is not testable.
+        """
         ancestors = self.history.ancestors
         before = [
             (ancestors[one] & self._usable).bit_length() - 1 for one in self.history.parents[next(iter_positions(suspects))]
@@ -187,7 +200,7 @@ class CulpritSearch:
         return before, next(iter_positions(self.history.descendants[suspects.bit_length() - 1] & self._usable))
 
     def _certain_suspects(self) -> CommitSet:
-        """Return the leading suspects if they have reached the required certainty, and otherwise the empty set."""
+        """Return the commits that most probably caused the failure if the required certainty is reached, or else none."""
         observed, suspects = self._collect_observations(self._usable), self._filter_suspects(self.history.all)
         if not observed or not suspects:
             return 0
@@ -195,9 +208,9 @@ class CulpritSearch:
         return leader.commits if leader.certainty >= self.settings.certainty else 0
 
     def _find_undecidable(self) -> Iterator[int]:
-        """Yield the commits that repeatedly had no verdict although the runs just before had one.
+        """Yield the commits whose runs repeatedly had no verdict, although the run just before each had one.
 
-        The preceding verdicts rule out a busy machine as the cause.
+        The bisect search skips these commits. The preceding verdicts rule out a busy machine as the cause.
         """
         attempts = Counter(
             trial.commit for earlier, trial in pairwise(self.trials) if self.is_evidence(earlier) and self._lacks_verdict(trial)
@@ -205,7 +218,10 @@ class CulpritSearch:
         return (self.history.position[name] for name, runs in attempts.items() if runs >= _MAX_UNDECIDED_RUNS)
 
     def _lacks_verdict(self, trial: CommitTrial) -> bool:
-        """Return whether a trial's commit has no conclusive run yet and is neither the good nor the bad commit."""
+        """Return whether the commit that a run tested has had no pass or fail verdict in any run so far.
+
+        The result is always false for the good and the bad commit at the ends of the bisected range.
+        """
         commit = self.history.position[trial.commit]
         return not self._runs[commit] and commit not in (GOOD, self.history.bad)
 
@@ -223,16 +239,19 @@ class CulpritSearch:
         return self.builds.get(first) is not None and self.builds[first] == self.builds.get(second)
 
     def _filter_suspects(self, commits: CommitSet) -> CommitSet:
-        """Return the commits without the good commit and without any that build to the same bytes as a parent."""
+        """Return those of the commits that can have caused the failure.
+
+        This excludes the known good commit, and any commit that builds to the same binaries as one of its parents.
+        """
         unchanged = [
             one for one in self.builds if any(self._has_same_binaries(one, parent) for parent in self.history.parents[one])
         ]
         return commits & ~to_commit_set([GOOD, *unchanged])
 
     def _collect_observations(self, commits: CommitSet) -> Observations:
-        """Tally the passed and failed runs of these commits by series.
+        """Return statistics of the passed and failed runs of these commits, grouped by machine, seed and injection time.
 
-        Series in which nothing ever failed are omitted, because their passes prove nothing.
+        Groups in which no run ever failed are omitted, because their passes prove nothing.
         """
         failing_series = {(trial.machine, trial.aim) for trial in self._failures}
         found: dict[SeriesKey, dict[int, tuple[list[RunTally], list[RunTally]]]] = defaultdict(dict)
@@ -250,8 +269,8 @@ class CulpritSearch:
     def _next_reproduction_run(self) -> NextRun | None:
         """Return the next run of the bad build that tries to reproduce the failure, or None if no more are due.
 
-        Each known injection point is tried once. Then, until the failure occurs on this machine, new offsets alternate with the
-        known ones.
+        Each seed and injection time that is known to fail is tried once. Then, until the failure occurs on this machine, new
+        injection times alternate with the known ones.
         """
         machine = self.settings.machine
         tried = sum(trial.machine == machine and trial.purpose == "reproduce" for trial in self.decided)
@@ -266,7 +285,10 @@ class CulpritSearch:
         return NextRun(self.history.bad, known[turn % len(known)] if again else fresh, "reproduce")
 
     def _next_search_run(self, posterior: Posterior) -> NextRun | None:
-        """Return the run with the most expected information for its cost, or None if nothing fails on this machine."""
+        """Return the run that is expected to reveal the most about which commit caused the failure, for its cost.
+
+        Return None if the failure does not reproduce on this machine.
+        """
         local_series = [series for series in posterior.steady if series.machine == self.settings.machine]
         if (run := self._next_reproduction_run()) is not None or not local_series:
             return run
@@ -282,7 +304,10 @@ class CulpritSearch:
         return NextRun(commit, aim, "search")
 
     def _leading_suspects(self, posterior: Posterior) -> Suspects:
-        """Return the most probable group of commits that runs cannot distinguish, with its reported certainty."""
+        """Return the commit that most probably caused the failure, with the certainty to report.
+
+        If runs cannot tell several commits apart, they are returned together.
+        """
         groups: dict[CommitSet, list[int]] = defaultdict(list)
         probabilities = posterior.commit_probabilities()
         for commit in probabilities:
@@ -291,7 +316,10 @@ class CulpritSearch:
         return Suspects(to_commit_set(best), reported_certainty(probability))
 
     def _remaining_suspects(self, posterior: Posterior) -> Suspects:
-        """Return the smallest set of commits that contains the culprit, if there is one, with the required certainty."""
+        """Return the smallest set of commits that, with the required certainty, includes the one that caused the failure.
+
+        This assumes that a commit caused the failure at all.
+        """
         commits, probability = 0, 0.0
         for group, per_commit in sorted(posterior.groups, key=lambda pair: -pair[1]):
             commits, probability = commits | group.commits, probability + per_commit * group.commits.bit_count()
@@ -300,7 +328,7 @@ class CulpritSearch:
         return Suspects(commits, reported_certainty(probability))
 
     def _next_confirmation_run(self, leader: Suspects, aim: InjectionPoint) -> NextRun | None:
-        """Return the next run needed to confirm the leading suspects, or None if they are confirmed.
+        """Return the next run needed to confirm that the suspected commits caused the failure, or None if confirmed.
 
         A commit is never blamed unless it was seen to fail. The good and the bad commit are also run, because a second
         regression shows only in comparison with them.
@@ -312,7 +340,7 @@ class CulpritSearch:
         return next((NextRun(commit, aim, "confirm") for commit in wanted if self._runs[commit] < _CONFIRMING_RUNS), None)
 
     def _find_second_regressions(self, leader: Suspects, aim: InjectionPoint) -> tuple[tuple[Suspects, ...], NextRun | None]:
-        """Search before and after the culprit for other commits that made runs worse.
+        """Search before and after the commit that caused the failure (``culprit``) for others that made runs worse.
 
         Return the commits found, and the next run as long as the runs on one side appear to differ among themselves.
         """
@@ -335,7 +363,10 @@ class CulpritSearch:
         return tuple(steps), run
 
     def _find_midpoint(self, posterior: Posterior, side: CommitSet) -> int:
-        """Return the runnable commit in ``side`` for which it is least certain whether it contains the change."""
+        """Return the testable commit among ``candidates`` that splits the probability of a regression most evenly.
+
+        It is the commit for which it is least certain whether it contains the regression, and so the best to run next.
+        """
         half = (1 - posterior.no_culprit) / 2
         return min(
             iter_positions(side & self._usable),
@@ -344,4 +375,5 @@ class CulpritSearch:
 
 
 def _count_failures(runs: Mapping[int, CommitRuns]) -> int:
+    """Return the total number of failed runs over all commits."""
     return sum(one.failed.runs for one in runs.values())

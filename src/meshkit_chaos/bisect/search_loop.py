@@ -35,8 +35,8 @@ _EXPECTED_FAILURES: Final = 12
 class Bisection:
     """A search for the commit that made a scenario fail, which builds and runs the candidate commits.
 
-    ``share`` is the location through which machines exchange trials. ``limit`` replaces the scenario's limit for all measured
-    times.
+    ``share`` is the location through which several machines exchange their run results. ``limit`` replaces the scenario's limit
+    for all measured times.
     """
 
     runner: CommitRunner
@@ -48,7 +48,10 @@ class Bisection:
     limit: Duration | None
 
     def run_search(self, *, runs: int, time_budget: Duration | None) -> str:
-        """Run trials until the search ends or its budget is used up. Return why it ended early, or an empty string."""
+        """Build and run commits until the bisect search ends or its budget is used up.
+
+        Return why the search ended early, or an empty string.
+        """
         clock = SystemClock()
         start_ns = clock.monotonic_ns()
         trials: list[CommitTrial] = []
@@ -79,7 +82,11 @@ class Bisection:
             logger.info(f"run {len(self.log.trials)}, {_describe_progress(state, trial)}: {commit.short} {outcome}")
 
     def result(self, *, branch: str, notes: Sequence[str], documents_changed: bool) -> BisectResult:
-        """Build the result of the bisect from the trials so far."""
+        """Build the result of the bisect search from the runs so far.
+
+        ``notes`` are additional caveats to show. ``documents_changed`` is whether the scenario or environment file changed
+        within the range.
+        """
         search, commits, builds = self._build_search(), self.history.commits, self._builds_in_range()
         state = search.state()
         return BisectResult(
@@ -108,11 +115,11 @@ class Bisection:
         return {commit: build for commit, build in self.runner.builds.known.items() if commit in self.history.position}
 
     def _apply_limit(self, trial: CommitTrial) -> CommitTrial:
-        """Return the trial evaluated against the custom time limit, or unchanged if there is none."""
+        """Return the result of a commit's run, evaluated against the user's ``--limit`` on times if there is one."""
         return trial if self.limit is None else with_limit(trial, self.limit.ns)
 
     def _build_search(self) -> CulpritSearch:
-        """Build the statistical search over the commits from all trials and builds so far."""
+        """Build the statistical model of the bisect search from all runs and builds so far."""
         trials, builds = [self._apply_limit(trial) for trial in self.log.trials], self._builds_in_range()
         mean_run_s = fmean(one.seconds for one in trials) if trials else 0
         return CulpritSearch(
@@ -124,7 +131,7 @@ class Bisection:
         )
 
     def _keep(self, trial: CommitTrial) -> None:
-        """Add a trial to the log and share it with other machines. A failure to share is only a warning."""
+        """Store the result of a commit's run, and share it with other machines. A failure to share is only a warning."""
         self.log.add(trial)
         try:
             self._exchange_trials()
@@ -132,7 +139,7 @@ class Bisection:
             logger.warning(f"could not share the run yet: {error.message}")
 
     def _exchange_trials(self) -> None:
-        """Upload this machine's trials and download those of other machines, if a shared location is set."""
+        """Upload this machine's bisect run results and download those of other machines, if a shared location is set."""
         if self.share is not None:
             from meshkit_chaos.history.location_parser import open_remote_store  # noqa: PLC0415  # start-up time
 
@@ -140,7 +147,7 @@ class Bisection:
                 self.log.sync_with(shared)
 
     def _build_compare_command(self, search: CulpritSearch, state: SearchState, *, documents_changed: bool) -> str:
-        """Return the ``compare`` command that demonstrates the result, or an empty string if there is no result yet."""
+        """Return a ``compare`` command line that reproduces the regression that bisect found, or "" if there is no result."""
         if state.outcome == "unfinished" or state.suspects is None or state.aim is None:
             return ""
         commits = self.history.commits
@@ -159,7 +166,7 @@ class Bisection:
 
 
 def _describe_progress(state: SearchState, trial: CommitTrial) -> str:
-    """Return a phrase for the progress log: the search's current certainty, or the purpose of the trial."""
+    """Return a phrase for the progress log of a bisect search: its current certainty, or the purpose of the latest run."""
     if trial.purpose == "search" and state.likeliest is not None:
         return f"{format_certainty(state.likeliest.certainty)} certain"
     return {"reproduce": "reproducing on the bad build", "confirm": "confirming the result"}.get(

@@ -84,7 +84,10 @@ def collect_search_notes(search: CulpritSearch, state: SearchState) -> Iterator[
 
 
 def _culprit_notes(search: CulpritSearch, position: int) -> Iterator[str]:
-    """Yield notes if the culprit is a merge or a revert, was made on a branch, or has an untested parent."""
+    """Yield caveats about the commit that bisect blames, which is at ``position`` in the range.
+
+    They apply if the commit is a merge or a revert, was made on a branch, or has an untested parent.
+    """
     culprit = search.history.commits[position]
     if len(culprit.parents) > 1:
         yield "This commit is a merge, and neither parent fails like this alone, so check how the two sides interact."
@@ -107,11 +110,12 @@ def _describe_commits(search: CulpritSearch, commits: CommitSet) -> str:
 
 
 def _list_short_ids(search: CulpritSearch, commits: CommitSet) -> str:
+    """Format the short hashes of a set of commits as a list."""
     return format_list(search.history.commits[one].short for one in iter_positions(commits))
 
 
 def _results_for_commit(search: CulpritSearch, position: int) -> tuple[ObjectiveResult, ...]:
-    """Return the results of the searched objective from the conclusive runs of the commit at a position."""
+    """Return the results of the objective being bisected, from all conclusive runs of the commit at ``position``."""
     name = search.history.commits[position].id
     return tuple(one.results[search.objective or next(iter(one.results))] for one in search.decided if one.commit == name)
 
@@ -143,7 +147,7 @@ def summarize_runs(runs: Sequence[ObjectiveResult]) -> str:
 
 
 def key_facts(result: BisectResult) -> list[tuple[str, str]]:
-    """Return the labels and values that summarize a bisect result on the terminal, the page and the ticket."""
+    """Return the labels and values that summarize a bisect result on the terminal, in the HTML report and on a ticket."""
     facts = [("scenario", f"{result.scenario}, {result.objective}" if result.objective else result.scenario)]
     if result.outcome in ("found", "one-of"):
         for label, after in (("before", False), ("after", True)):

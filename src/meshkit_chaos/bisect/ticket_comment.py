@@ -38,9 +38,10 @@ def _is_about_failure(thread: Thread, result: BisectResult) -> bool:
 
 
 def comment_on_ticket(tracker: Tracker, report: NotifyAction, result: BisectResult, *, link: str) -> Iterator[tuple[str, str]]:
-    """Post a bisect result on the failure's open ticket, at most once, and yield the action and the URL.
+    """Post a bisect result on the failure's open ticket, at most once, and yield the action taken and the ticket's URL.
 
-    Nothing is yielded if the ticket has been closed. Raises TrackerStopped.
+    ``report`` is the notification that first reported the failure. Nothing is yielded if the ticket has been closed. Raises
+    TrackerError.
     """
     key = short_hash(report.key, result.scenario, result.outcome, result.suspects, result.steps)
     action = structs.replace(report, key=f"bisect:{key}", message=_build_message(result, cause=report.message.cause, link=link))

@@ -31,9 +31,10 @@ def remove_worktree(worktree: Path, metadata_dir: Path) -> None:
 
 
 def clean_up_worktrees(scratch: Path, metadata_dir: Path) -> None:
-    """Kill the build processes of a search, and delete its scratch directory with all worktrees in it.
+    """Kill the build processes of a bisect or comparison, and delete its scratch directory with all git worktrees in it.
 
-    The name of ``scratch`` is both the marker of those processes and the prefix of each worktree's name.
+    The name of ``scratch`` is both the value of the environment variable that identifies those processes and the prefix of each
+    worktree's name.
     """
     kill_all(scratch.name, within_s=10)
     remove_worktree(scratch, metadata_dir)

@@ -40,7 +40,8 @@ _Points = Sequence[IndicatorPoint]
 def evaluate_reaction(record: Record, indicator: Indicator, window: FaultWindow, *, good_when_down: bool) -> Reaction:
     """Determine whether and how quickly an indicator detected an outage of all members.
 
-    ``window`` is the outage, which must have been injected and held to its end.
+    ``window`` holds the times of the outage, which must have been injected and held to its end. ``good_when_down``: the
+    indicator is declared to stay good in such an outage.
     """
     assert window.injected is not None
     assert window.revert_intended is not None
@@ -72,7 +73,7 @@ def evaluate_reaction(record: Record, indicator: Indicator, window: FaultWindow,
 
 
 def _usable_points(record: Record, indicator: Indicator, *, outage_start: int) -> tuple[list[IndicatorPoint], str]:
-    """Return the indicator's state in every reliable round, and the last reason for leaving a round out."""
+    """Return the indicator's state at every reliable sample of a run, and the last reason for leaving a sample out."""
     assert record.started is not None
     follower = IndicatorTracker(indicator, probes_by_name(record.started.plan.scenario.indicators))
     facts, points, last_problem, lost = JournalFacts(record.entries), [], "", ""
@@ -102,7 +103,7 @@ def _max_sample_age(record: Record, indicator: Indicator) -> int:
 
 
 def _find_lasting_change(indicator: Indicator, baseline: Goodness, points: _Points) -> _Points:
-    """Return the points that show a lasting change from the baseline state; empty if there is none."""
+    """Return the samples that show that an indicator left its ``baseline`` state for good; empty if it did not."""
     if indicator.kind == "event" and baseline == "good" and any(point.state == "bad" for point in points):
         return points  # a counter of errors need not rise between every two samples
     final = list(takewhile(lambda point: point.state != baseline, reversed(points)))
@@ -110,7 +111,10 @@ def _find_lasting_change(indicator: Indicator, baseline: Goodness, points: _Poin
 
 
 def _mark_noticed(reaction: Reaction, changed: _Points, *, since: int) -> Reaction:
-    """Return the reaction marked as noticed, with the time from ``since`` to the first point of each new state."""
+    """Return the calibration result of an indicator that detected the outage, with how long it took to change state.
+
+    ``changed`` holds the samples that show the change, and times are counted from ``since``, the start of the outage.
+    """
 
     def first_ms(state: Goodness) -> int | None:
         """Return the ms until the indicator first changed to ``state``, rounded up; None if it did not."""
@@ -127,19 +131,20 @@ def _mark_noticed(reaction: Reaction, changed: _Points, *, since: int) -> Reacti
 
 
 def _mark_no_data(record: Record, indicator: Indicator, reaction: Reaction, last: IndicatorPoint) -> Reaction:
-    """Return the reaction marked as having no data before the outage, with the reason and a hint."""
+    """Return the calibration result of an indicator that had no data even before the outage, with the reason and a hint."""
     detail = f"unknown while every member was up: {last.reason}"
     return replace(reaction, result="no-data", detail=detail, hint=_describe_unmatched_selector(record, indicator))
 
 
 def _describe_point(point: IndicatorPoint, indicator: Indicator) -> str:
-    """Describe whether an alert fired at a point, or else the indicator's value and threshold."""
+    """Describe one sample of an indicator: whether its alert fired, or else its value and threshold."""
     if indicator.alert:
         return "the alert fired" if point.state == "bad" else "the alert did not fire"
     return _append_cause(f"its value was {point.value:g}, and its threshold is {indicator.band}", point.reason)
 
 
 def _append_cause(sentence: str, cause: str) -> str:
+    """Return ``sentence: cause``, or only the sentence if the cause is empty."""
     return f"{sentence}: {cause}" if cause else sentence
 
 

@@ -72,14 +72,17 @@ def build_outage_scenario(
 
 
 def default_hold(file: ScenarioFile, environment: EnvironmentDescription) -> Duration:
-    """Return an outage length that lets the slowest indicator react, including the time for its range to empty."""
+    """Return how long a calibration keeps all members down by default, so that the slowest indicator can react.
+
+    This includes the time for the range of its PromQL query to empty.
+    """
     windows = [longest_window(one) for one in file.indicators if one.name not in file.good_when_down]
     window = min(max(windows, default=_NO_TIME), _MAX_WINDOW)
     return max(_MIN_HOLD, _sampling_time(file, environment) + window)
 
 
 def longest_window(indicator: Indicator) -> Duration:
-    """Return the longest range window in the indicator's query; zero if it has none."""
+    """Return the longest range selector, such as ``[30s]``, in the indicator's PromQL query; zero if it has none."""
     return Duration(max(range_windows(parse(indicator.query)), default=0))
 
 

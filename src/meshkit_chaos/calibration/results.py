@@ -46,7 +46,10 @@ class OutageResult(Struct, frozen=True, kw_only=True):
 
 
 class CalibrationResult(Struct, frozen=True, kw_only=True):
-    """``blind`` names the indicators that failed in at least one outage."""
+    """The result of a calibration, which checks that each indicator detects an outage of all members.
+
+    ``blind`` names the indicators that failed this check in at least one outage.
+    """
 
     schema: int = 1
     verdict: Literal["pass", "fail", "inconclusive"]

@@ -33,9 +33,9 @@ from meshkit_chaos.slo import Duration
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Calibration:
-    """Which indicators to calibrate, and where. ``file`` must have at least one indicator.
+    """The settings of a calibration, which takes all members down to check that each indicator detects the outage.
 
-    ``hold`` is the length of each outage; None derives it from the indicators.
+    ``file`` must have at least one indicator. ``hold`` is the length of each outage; None derives it from the indicators.
     """
 
     file: ScenarioFile
@@ -58,9 +58,10 @@ class Calibration:
 def calibrate(
     calibration: Calibration, *, out: Path, execute: RunExecutor, clock: Clock, stopped: Callable[[], str] = lambda: ""
 ) -> CalibrationResult:
-    """Run every outage that the environment supports. ``stopped`` returns the reason to start no further run, if any.
+    """Take all members down in each way that the environment supports, and report which indicators detect the outage.
 
-    Raises EnvironmentDirty or JournalUnwritable if a run cannot start.
+    ``stopped`` returns the reason to start no further run, if any. Raises EnvironmentDirty or JournalUnwritable if a run cannot
+    start.
     """
     results: list[OutageResult] = []
     interrupted = ""
@@ -107,7 +108,7 @@ def _evaluate_outage(outage: Outage, record: Record, file: ScenarioFile) -> Outa
 
 
 def _explain_incomplete_outage(record: Record) -> str:
-    """Return why the record does not show every member down for the whole hold; empty if it does."""
+    """Return why a calibration run's record does not show every member down for the whole outage; empty if it does."""
     if (never_started := judge_not_run(record)) is not None:
         return never_started.sentence
     for finding in (judge_record_integrity(record), *judge_fault_effects(record)):

@@ -72,7 +72,7 @@ def _format_problems(result: CalibrationResult, recover: str) -> Iterator[str]:
 
 
 def _suggest_other_outage(failed: OutageResult, result: CalibrationResult) -> Iterator[str]:
-    """Yield a hint to use ``--only`` with an outage that worked, if the ``failed`` one never started."""
+    """Yield a hint to calibrate with ``--only`` the kind of outage that worked, if the ``failed`` kind never started."""
     for outage in result.outages:
         if outage.reactions and not failed.record and not outage.dirty:
             yield f"  hint: use --only {outage.outage} to calibrate without it"

@@ -31,8 +31,8 @@ class SequentialTest:
     """A truncated sequential probability ratio test of whether a scenario still fails.
 
     A scenario that fails at ``high_rate`` should almost always be accepted as still failing, and one that fails at ``low_rate``
-    almost never. ``error`` is the probability of either mistake by Wald's bounds, before truncation at ``max_runs``.
-    ``acceptance_probability`` gives the exact figures.
+    almost never. ``error`` is the probability of either mistake by Wald's bounds, before truncation at ``max_runs``. The method
+    ``kept`` gives the exact probabilities.
     """
 
     high_rate: float
@@ -47,7 +47,11 @@ class SequentialTest:
             )
 
     def decide(self, failed: Sequence[bool]) -> State:
-        """Return the first decision that the run outcomes reach in order, or ``open`` if more runs are needed."""
+        """Decide from the runs so far whether the scenario ``still`` fails or ``no-longer`` does, or return ``open``.
+
+        ``failed`` has one flag per run, and the first decision that they reach in order counts. ``open`` means that more runs
+        are needed.
+        """
         failures = 0
         for runs, run_failed in enumerate(failed, start=1):
             failures += run_failed
@@ -92,10 +96,11 @@ class SequentialTest:
 
 
 def design_sequential_test(rate: float, *, error: float) -> SequentialTest:
-    """Return the test for reductions of a scenario that fails at ``rate``.
+    """Design the sequential test that decides whether a simplified version of a flaky scenario still fails.
 
-    It accepts a reduction that fails 20 % less often, and rejects one that fails a fifth as often as that. Wald's bounds are
-    approximate, so they are tightened until the exact error rates are at most ``error``, as far as the run limit allows.
+    The original scenario fails at ``rate``. The test accepts a version that fails 20 % less often, and rejects one that fails a
+    fifth as often as that. Wald's bounds are approximate, so they are tightened until the exact error rates are at most
+    ``error``, as far as the run limit allows.
     """
     high_rate = min(0.8 * rate, 0.9)
     test = _extend_run_limit(
@@ -109,7 +114,10 @@ def design_sequential_test(rate: float, *, error: float) -> SequentialTest:
 
 
 def _extend_run_limit(test: SequentialTest, error: float) -> SequentialTest:
-    """Raise the test's run limit until it misses the high failure rate with at most ``error``, up to a cap."""
+    """Raise a sequential test's run limit, up to a cap, until it rarely misses a scenario with the high failure rate.
+
+    The probability of such a miss should be at most ``error``.
+    """
     while test.kept(test.high_rate) < 1 - error and test.max_runs < _MAX_RUNS:
         test = replace(test, max_runs=test.max_runs + 1 + test.max_runs // 8)
     return test

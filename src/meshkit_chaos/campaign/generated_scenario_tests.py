@@ -42,10 +42,10 @@ class ProposedTests:
 def propose_tests(
     scenario: Scenario, description: EnvironmentDescription, *, folder: Path, shared: Mapping[str, Any] | None = None
 ) -> ProposedTests:
-    """Try simulated behaviours on a scenario, and return tests that make it pass and that fail each objective.
+    """Generate unit tests for a scenario by simulating it: one in which it passes, and one that fails each objective.
 
-    The records of the trial runs are written to ``folder``. ``shared`` holds the test file's settings for all tests, as plain
-    values.
+    The records of the simulated runs are written to ``folder``. ``shared`` holds the test file's settings for all tests, as
+    plain values.
     """
     simulator = _WorldSimulator(scenario, description, folder, shared or {})
     exported = {name for text in (shared or {}).get("series", {}) for name in promql.parse(text).metric_names}
@@ -68,9 +68,9 @@ def _required_objective_ids(scenario: Scenario) -> tuple[str, ...]:
 
 
 def _format_failing_tests(simulator: _WorldSimulator, failing: dict[str, str]) -> Iterator[str]:
-    """Yield one test as YAML for each distinct world in ``failing``, which maps objectives to worlds.
+    """Yield a YAML scenario test for each distinct simulated system behaviour that made objectives fail.
 
-    Each test expects all objectives that were seen to fail in its world.
+    ``failing`` maps each objective to that behaviour as YAML. Each test expects all objectives that were seen to fail with it.
     """
     for world in dict.fromkeys(failing.values()):
         names = [name for name, found in failing.items() if found == world]
@@ -79,7 +79,7 @@ def _format_failing_tests(simulator: _WorldSimulator, failing: dict[str, str]) -
 
 
 class _WorldSimulator:
-    """A runner of one scenario in simulated behaviours ("worlds") given as YAML text, which caches the results."""
+    """A runner of one scenario against simulated system behaviours ("worlds") given as YAML, which caches the results."""
 
     def __init__(
         self, scenario: Scenario, description: EnvironmentDescription, folder: Path, shared: Mapping[str, Any]
@@ -89,11 +89,11 @@ class _WorldSimulator:
         self._seen: dict[str, ScenarioTestResult] = {}
 
     def format_test(self, world: str, expected: str) -> str:
-        """Return a test of the scenario with this world and expectation, as a YAML list item."""
+        """Return a YAML list item that tests the scenario against the simulated behaviour ``world``, expecting ``expected``."""
         return f"- scenario: {self._scenario.id}\n  world: {world}\n  expect: {expected}\n"
 
     def run(self, world: str) -> ScenarioTestResult:
-        """Run the scenario in a world that is given as YAML, or return the cached result."""
+        """Run the scenario against a simulated system behaviour that is given as YAML, or return the cached result."""
         if world not in self._seen:
             document = f"version: 1\nscenarios: here\n{self._shared}tests:\n{self.format_test(world, 'pass')}"
             loaded = load_tests(document.encode(), path="proposal")
@@ -115,7 +115,10 @@ class _WorldSimulator:
 
 
 def _find_failing_worlds(simulator: _WorldSimulator, scenario: Scenario, series: str) -> Iterator[tuple[str, str]]:
-    """Yield each required objective with the first candidate world in which it fails, if there is one."""
+    """Yield each required objective with the first simulated system behaviour, as YAML, that makes it fail, if any.
+
+    ``series`` is the YAML for any additional simulated metrics.
+    """
     worlds = tuple(_failing_world_candidates(scenario, series))
     for name in _required_objective_ids(scenario):
         found = next((world for world in worlds if simulator.fails_objective(world, name)), None)
@@ -168,7 +171,10 @@ def _scale_and_round(limit: Duration, factor: float) -> Duration:
 
 
 def _format_world(behaviour: str, series: str) -> str:
-    """Join a behaviour and a ``series`` entry into one YAML flow mapping. Either may be empty."""
+    """Build the YAML flow mapping that describes a simulated system, from its ``behaviour`` and its metric ``series``.
+
+    Either may be empty.
+    """
     return "{" + ", ".join(part for part in (behaviour, series) if part) + "}"
 
 
@@ -196,9 +202,9 @@ def _series_candidates(scenario: Scenario, exported: frozenset[str]) -> Iterator
 
 
 def _is_exported(selector: promql.Selector, exported: frozenset[str]) -> bool:
-    """Return whether every simulated world already exports the series that the selector reads.
+    """Return whether the simulated system already exports the series that a PromQL selector reads.
 
-    Built-in metrics have no labels other than the member's.
+    ``exported`` holds the metric names that the test file adds. Built-in metrics have no labels other than the member's.
     """
     if selector.metric in exported or selector.metric == "up":
         return True
@@ -218,9 +224,10 @@ def _equality_matchers(selector: promql.Selector) -> Sequence[promql.Matcher]:
 
 
 def _format_series_behaviour(shape: str, indicator: Indicator, selector: promql.Selector) -> str:
-    """Return YAML that gives a simulated series its values while the system is healthy and unhealthy.
+    """Return YAML that gives a simulated metric series its values while the system is healthy and unhealthy.
 
-    With the shape ``first``, only the query's first series changes, such as the numerator of a ratio.
+    ``shape`` selects the pattern. With ``leads``, the value is 1 on the leader only. With ``each``, it is set for each member
+    separately. With ``first``, only the query's first series changes, such as the numerator of a ratio.
     """
     good, bad = _alert_example_values(indicator) if indicator.alert else _good_and_bad_values(indicator.band)
     if indicator.kind == "event":

@@ -39,7 +39,10 @@ class SweepRun:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class OffsetSweep:
-    """The runs of a scenario test at injection offsets spread evenly over one ``cycle``, in order of offset."""
+    """The runs of a scenario test with its fault injected at times spread evenly over a cycle of the simulated system.
+
+    ``cycle`` is the period, such as that of lease renewals. ``runs`` are in order of injection offset.
+    """
 
     cycle: Duration
     runs: tuple[SweepRun, ...]
@@ -60,7 +63,10 @@ class OffsetSweep:
         return needed[_SEED_COUNT * 95 // 100 - 1]
 
     def _runs_until_failure(self, first_seed: int, fails: Sequence[bool]) -> int:
-        """Count the runs with consecutive seeds until one gets an offset in a part of the cycle that ``fails``."""
+        """Count the runs, with consecutive seeds, that it takes until one injects its fault at a failing point of the cycle.
+
+        ``fails`` has a flag for each equal part of the simulated system's cycle.
+        """
         moments = (seeded_injection_offset(self.cycle, seed=first_seed + number).ns for number in count())
         return next(number for number, moment in enumerate(moments, start=1) if fails[moment * len(fails) // self.cycle.ns])
 
@@ -83,7 +89,7 @@ class OffsetSweep:
 
 
 def sweep_offsets(cycle: Duration) -> tuple[Duration, ...]:
-    """Return the injection offsets of a sweep: the midpoints of equal parts of the cycle."""
+    """Return evenly spread delays at which to inject a fault: the midpoints of equal parts of the period ``cycle``."""
     return tuple(Duration(cycle.ns * (2 * number + 1) // (2 * _OFFSET_COUNT)) for number in range(_OFFSET_COUNT))
 
 

@@ -20,7 +20,7 @@ LOG: Final = "invocation.jsonl"
 
 
 class AnnouncedScenario(Struct, frozen=True, kw_only=True):
-    """A scenario that the invocation will run.
+    """A scenario that an invocation plans to run, as listed at the start of its log.
 
     ``was``: the scenario's previous id, or empty if it was never renamed. ``sought``: the invocation searches for the worst
     injection offset. Every run of such a search counts, and ``repeats`` is only the maximum number of runs.
@@ -67,7 +67,10 @@ class InvocationStarted(Struct, frozen=True, kw_only=True, tag_field="kind", tag
 
 
 class RunAnnounced(Struct, frozen=True, kw_only=True, tag_field="kind", tag="run.announced"):
-    """A run is about to start. ``folder`` is its directory, relative to the invocation's directory."""
+    """The invocation log's line for a run that is about to start.
+
+    ``folder`` is the run's directory, relative to the invocation's directory.
+    """
 
     scenario: str
     number: int
@@ -76,7 +79,7 @@ class RunAnnounced(Struct, frozen=True, kw_only=True, tag_field="kind", tag="run
 
 
 class ScenarioRefused(Struct, frozen=True, kw_only=True, tag_field="kind", tag="scenario.refused"):
-    """A scenario cannot run in this environment. Nothing was changed."""
+    """The invocation log's line for a scenario that cannot run in this environment. Nothing was changed."""
 
     scenario: str
     reason: str

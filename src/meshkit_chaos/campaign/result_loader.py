@@ -37,10 +37,10 @@ class Results:
 
 
 def read_results(out: Path, *, what_if: ScenarioFile | None = None) -> Results:
-    """Evaluate every announced run of the invocation in ``out``.
+    """Evaluate every run that the invocation log in the directory ``out`` lists, and return the results.
 
-    ``what_if`` supplies other scenario definitions to evaluate with. Raises JournalDamaged if the directory contains no
-    invocation.
+    ``what_if`` supplies other scenario definitions, for example with other limits, to evaluate the recorded runs with. Raises
+    JournalDamaged if the directory contains no invocation.
     """
     lines = read_invocation_log(out)
     started = lines[0]
@@ -117,7 +117,10 @@ def _try_read_record(folder: Path, out: Path) -> Record | None:
 
 
 def _evaluate_run(line: RunAnnounced, record: Record, invocation: InvocationStarted, scenario: Scenario | None) -> Verdict:
-    """Return the verdict of an announced run, treating a record that belongs to another run as damaged."""
+    """Evaluate the record of a run that the invocation log lists, and return its verdict.
+
+    A record that belongs to another run is treated as damaged. ``scenario``, if given, replaces the recorded definition.
+    """
     started = record.started
     if started is not None and (started.run, started.plan.scenario.id) == (line.run, line.scenario):
         return judge(record, scenario=scenario)
@@ -132,7 +135,10 @@ def _evaluate_run(line: RunAnnounced, record: Record, invocation: InvocationStar
 def _evaluate_control_runs(
     announced: Sequence[RunAnnounced], folders: Sequence[Path], out: Path, scenarios: Mapping[str, Scenario]
 ) -> Iterator[Verdict]:
-    """Yield the verdicts of the control runs. A record counts only if its own journal marks it as a control run."""
+    """Yield the verdicts of an invocation's control runs, which repeat a run without its faults.
+
+    A record counts only if its own journal marks it as a control run.
+    """
     for line, folder in zip(announced, folders, strict=True):
         control_dir = control_folder(folder) if folder.name.isdecimal() else None
         record = _try_read_record(control_dir, out) if control_dir is not None and (control_dir / JOURNAL).is_file() else None
@@ -142,6 +148,7 @@ def _evaluate_control_runs(
 
 
 def _scenario_title(line: RunAnnounced, invocation: InvocationStarted) -> str:
+    """Return the title of a logged run's scenario, from the first line of the invocation log."""
     return next((scenario.title for scenario in invocation.scenarios if scenario.id == line.scenario), "")
 
 

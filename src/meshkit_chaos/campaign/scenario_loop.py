@@ -238,7 +238,7 @@ def _run_control(campaign: Campaign, plan: Plan, run: RunRequest, clock: Clock) 
 
 
 def control_folder(run: Path) -> Path:
-    """Return the directory of the control run that belongs to a run's directory.
+    """Return the directory of the control run (a repeat without faults) that belongs to the run in this directory.
 
     It is a sibling with a number that no ordinary run has, so that every version of meshkit-chaos copies it along with the
     runs.

@@ -72,6 +72,7 @@ def without_steps(scenario: Scenario, step_ids: frozenset[str]) -> Scenario:
     """Return the scenario without these steps, their reverts, and any parallel or repeat steps that become empty."""
 
     def drop_if_removed(step: Step) -> Steps:
+        """Return an empty tuple if the step is to be removed or reverts such a step, and otherwise the step itself."""
         step_id = step.revert if isinstance(step, RevertStep) else step.id
         return () if step_id in step_ids else (step,)
 
@@ -227,6 +228,7 @@ def _target_count_tunable(scenario: Scenario, step: FaultStep, count: int) -> Tu
     """Return the number of members that a fault targets as a value that can be reduced to 1."""
 
     def with_count(value: float) -> Scenario:
+        """Return the scenario with the fault step targeting this number of members."""
         target = structs.replace(step.target, count=int(value))
         return _replace_step(scenario, step.id, (structs.replace(step, target=target),))
 
@@ -242,6 +244,7 @@ def _duration_tunable(scenario: Scenario, step: FaultStep | WaitStep, key: str, 
         return
 
     def with_duration(seconds: float) -> Scenario:
+        """Return the scenario with the step's duration set to this number of seconds."""
         return _replace_step(scenario, step.id, (structs.replace(step, **{key: Duration.of_seconds(seconds)}),))
 
     yield TunableValue(
@@ -254,7 +257,10 @@ def _duration_tunable(scenario: Scenario, step: FaultStep | WaitStep, key: str, 
 
 
 def _tunable_parameters(step: FaultStep) -> Iterator[tuple[str, Parameter]]:
-    """Yield the fault's given parameters that have milder and harsher values, except one that a ramp changes."""
+    """Yield the parameters of a fault step that can be made milder when shrinking a scenario, each with its name.
+
+    They are set in the step and can be ordered by harshness. A parameter that the step ramps over time is left out.
+    """
     fault = CATALOGUE.get(step.fault)
     for parameter in fault.parameters if fault is not None else ():
         ramped = step.ramp is not None and step.ramp.parameter == parameter.name
@@ -274,6 +280,7 @@ def _parameter_tunable(scenario: Scenario, step: FaultStep, name: str, parameter
     whole = parameter.type == "integer"
 
     def with_parameter(number: float) -> Scenario:
+        """Return the scenario with the fault's parameter set to this number."""
         written = float(number) if parameter.type in {"integer", "number"} else parameter.written(number)
         return _replace_step(scenario, step.id, (structs.replace(step, parameters={**step.parameters, name: written}),))
 

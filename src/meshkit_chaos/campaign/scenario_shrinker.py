@@ -31,7 +31,7 @@ _ENOUGH_FAILURES: Final = 3
 
 
 class Stopped(Exception):
-    """Raised to end a shrink search early.
+    """Raised to end the search for a minimal failing scenario (``shrink``) early.
 
     ``over`` means that no further run is possible, because of an interrupt or a broken environment. Otherwise the budget is
     used up, and the best scenario so far is still confirmed.
@@ -50,17 +50,17 @@ class ShrinkProgress(Protocol):
         ...
 
     def on_decision(self, what: str, kept: bool, failures: int, runs: int) -> None:
-        """Handle the decision to keep or discard the reduction that ``what`` describes."""
+        """Handle the decision to keep or discard one simplification of the failing scenario, with its run counts."""
         ...
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ShrinkConfig:
-    """The callbacks and limits of a shrink search.
+    """The callbacks and limits of a search for a minimal failing scenario.
 
     ``is_valid`` checks a candidate scenario. ``attempt`` runs it once and returns whether it failed like the original, and
-    ``confirm_attempt`` does the same with separate runs for the chosen scenario. At most ``initial_runs`` runs are made to
-    reproduce the failure, and ``confirm_runs`` runs to confirm the result.
+    ``confirm_attempt`` does the same with separate runs for the chosen scenario. At most ``first`` runs are made to reproduce
+    the failure, and ``confirm_runs`` runs to confirm the result.
     """
 
     is_valid: Callable[[Scenario], bool]
@@ -76,9 +76,8 @@ class ShrinkConfig:
 class ShrinkOutcome:
     """The smallest failing scenario that a shrink search found.
 
-    ``failures`` and ``runs`` count the confirmation runs. ``reductions`` describes the changes that were kept. ``stopped`` is
-    why the search ended early, if it did. ``test`` is None if the failure was not reproduced, and nothing was reduced in that
-    case.
+    ``failures`` and ``runs`` count the confirmation runs. ``kept`` describes the changes that were kept. ``stopped`` is why the
+    search ended early, if it did. ``test`` is None if the failure was not reproduced, and nothing was reduced in that case.
     """
 
     scenario: Scenario
@@ -151,7 +150,7 @@ class _ShrinkState:
 
 
 def _latest_descriptions(descriptions: Iterable[str]) -> tuple[str, ...]:
-    """Return the descriptions of reductions, keeping only the last for a number that was reduced several times."""
+    """Return the descriptions of the changes that shrank a scenario, keeping only the last for each reduced number."""
     return tuple({line.partition(": ")[0]: line for line in descriptions}.values())
 
 
@@ -239,6 +238,7 @@ def _reduce_number(search: _ShrinkState, tunable: TunableValue) -> None:
     """Bisect one number to the mildest value at which the scenario still fails."""
 
     def fails_at(value: float) -> bool:
+        """Return whether the scenario still fails with the number set to this value, and keep that version if so."""
         return search.try_reduction(tunable.apply(value), f"{tunable.label}: {tunable.format_value(value)}")
 
     if fails_at(tunable.gentlest):

@@ -60,7 +60,7 @@ class ScenarioTestResult:
 
     @property
     def verdicts(self) -> tuple[Verdict, ...]:
-        """The verdicts at all injection offsets, starting with the tested offset."""
+        """The verdicts of this test at all fault injection times that were tried, starting with the test's own."""
         return (self.verdict, *(run.verdict for run in self.sweep.runs)) if self.sweep is not None else (self.verdict,)
 
 
@@ -96,7 +96,10 @@ def run_scenario_test(
 def _sweep_offsets(
     test: ScenarioTest, scenario: Scenario, description: EnvironmentDescription, *, cycle: Duration, folder: Path
 ) -> OffsetSweep:
-    """Run the test at injection offsets spread over a whole cycle. Each run is recorded next to ``folder``."""
+    """Repeat a scenario test with its fault injected at times spread evenly over the simulated system's ``cycle``.
+
+    Each run is recorded next to ``folder``.
+    """
     with_window = structs.replace(scenario, spread=cycle)
     runs = []
     for number, moment in enumerate(sweep_offsets(cycle), start=1):
@@ -140,10 +143,11 @@ def simulate_scenario(
 
 
 def adapt_world_to_roles(world: World, scenario: Scenario) -> World:
-    """Return the world with ``leader back after`` turned into an outage, if faults target only its own ``roles``.
+    """Adapt a test's simulated system behaviour (``world``) to a scenario whose faults target only custom roles.
 
-    Such a system has several leaders, or other leaders than the simulation's built-in one. The faults might miss the built-in
-    leader, and the setting would then have no effect.
+    Its ``leader back after`` setting then also becomes an outage of that length. Such a system has several leaders, or other
+    leaders than the simulation's built-in one. The faults might miss the built-in leader, and the setting would then have no
+    effect.
     """
     has_election = world.election is not None or not world.elects or world.lease is not None
     roles = {step.target.role for step in fault_steps(scenario.steps)}

@@ -160,7 +160,7 @@ def _report_os_error(error: OSError) -> int:
 
 
 def _report_dirty_runs(out: Path) -> bool:
-    """Log each run in ``out`` that left its environment dirty, and return whether there is such a run.
+    """Log each run in ``out`` that did not restore its environment, and return whether there is such a run.
 
     Only the journals are read, because any other part of the results may have caused the error.
     """

@@ -179,7 +179,10 @@ def bisect_command(
 
 
 def _parse_certainty(text: str) -> float:
-    """Parse ``--certainty`` into a probability. Raises UsageError unless it is between 50% and 99.9%."""
+    """Parse ``--certainty``, the required probability that bisect blames the right commit.
+
+    Raises UsageError unless it is between 50% and 99.9%.
+    """
     try:
         share = float(Ratio.parse(text).value)
     except ValueError as error:

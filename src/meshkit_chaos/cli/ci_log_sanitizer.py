@@ -31,7 +31,7 @@ _COLON_COMMAND: Final = (
 
 
 def escape_ci_commands(text: str) -> str:
-    """Return the text with a space inserted into every marker that a CI agent would execute as a command."""
+    """Insert a space into text such as ``::name::`` or ``##vso[``, which a CI agent would execute as a logging command."""
     text = re.sub(_HASH_COMMAND, "# ", text) if _may_contain_hash_command(text) else text
     return re.sub(_COLON_COMMAND, r"\1 ", text) if text.count(":") > 3 else text
 
@@ -47,7 +47,10 @@ def _may_contain_hash_command(text: str) -> bool:
 
 
 class _SanitizedTextStream:
-    """A text stream wrapper that escapes CI commands in all output. Bytes written to its buffer must be JSON."""
+    """A text stream wrapper that escapes CI logging commands, such as ``##vso[…]``, so that no CI agent executes them.
+
+    Bytes written to its buffer must be JSON.
+    """
 
     def __init__(self, stream: TextIO) -> None:
         self.beneath = stream
@@ -71,7 +74,7 @@ class _SanitizedTextStream:
 
 
 class _SanitizedJsonStream:
-    """A binary stream wrapper that escapes CI commands in the JSON that is written to it."""
+    """A binary stream wrapper that escapes CI logging commands, such as ``##vso[…]``, in the JSON written to it."""
 
     def __init__(self, stream: IO[bytes]) -> None:
         self._stream = stream
@@ -89,7 +92,10 @@ class _SanitizedJsonStream:
 
 @contextlib.contextmanager
 def sanitized_output() -> Iterator[None]:
-    """Escape CI commands in everything written to stdout and stderr inside the block. A missing stream is skipped."""
+    """Escape CI logging commands, such as ``##vso[…]``, in all output to stdout and stderr inside the block.
+
+    This keeps a CI agent from executing untrusted text. A missing stream is skipped.
+    """
     with contextlib.ExitStack() as stack:
         if sys.stdout is not None:
             stack.enter_context(contextlib.redirect_stdout(_wrap_stream(sys.stdout)))
@@ -106,7 +112,7 @@ def _wrap_stream(stream: TextIO) -> Any:
 
 
 def print_ci_commands(lines: str) -> None:
-    """Print each line as one command for the CI agent, escaping any further command inside the line."""
+    """Print each line as one intended logging command for the CI agent, escaping any further command inside the line."""
     print_unescaped("".join(line[:2] + re.sub(_HASH_COMMAND, "# ", line[2:]) for line in lines.splitlines(keepends=True)))
 
 

@@ -122,7 +122,7 @@ def _copy_demo_files(bundled: Path, target: Path) -> Path:
 
 
 def _open_demo_target(description: EnvironmentDescription, progress: ProgressReporter, *, simulated: bool) -> RunTarget:
-    """Return the run target for the demo: a real etcd cluster, or a simulated one if requested or if etcd is missing."""
+    """Return the executor for the demo's runs: a real etcd cluster, or a simulated one if requested or etcd is missing."""
     if simulated or lab_folder() is None:
         reason = (
             "as requested"
@@ -135,7 +135,10 @@ def _open_demo_target(description: EnvironmentDescription, progress: ProgressRep
 
 
 def as_simulated(description: EnvironmentDescription) -> EnvironmentDescription:
-    """Return a simulated copy of the environment, with its own class because its timings are not comparable to real ones."""
+    """Return a copy of the environment description that is simulated instead of deployed.
+
+    The copy has its own environment class, because its timings must not be compared with real ones.
+    """
     return msgspec.structs.replace(
         description, kind="simulated", class_name=f"{description.class_name}-simulated", simulated=SimulatedMesh()
     )

@@ -68,7 +68,7 @@ def up_command(file: Path, name: str | None, given: tuple[str, ...], built: Path
 
 
 def _print_attached_members(state: EnvironmentState, output_format: str) -> int:
-    """Print the state of each member of a newly attached environment, and return 0.
+    """Print the state of each member of an existing system that was just registered as an environment, and return 0.
 
     Observing the members now reveals a broken check before the first run.
     """

@@ -109,7 +109,10 @@ def check_command(
 
 
 def parse_subject(labels: tuple[str, ...], digests: tuple[str, ...]) -> Subject:
-    """Return the build that the options --subject and --digest describe. Raises UsageError."""
+    """Return the release candidate that the options ``--subject`` and ``--digest`` describe. Raises UsageError.
+
+    ``labels`` are KEY=VALUE texts, and each of ``digests`` is the path of a binary or MEMBER=SHA256.
+    """
     from meshkit_chaos.gate.release_candidate import Subject  # noqa: PLC0415  # start-up time
 
     members: dict[str, str] = {}

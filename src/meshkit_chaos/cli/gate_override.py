@@ -150,7 +150,7 @@ def override_command(
 
 
 def _generate_override_id(scenario: str, now: int, content: object) -> str:
-    """Return an override id made of the scenario, the time and a hash of ``content``.
+    """Return an id for a release gate override, made of the scenario, the time and a hash of ``content``.
 
     The hash is needed because two commands that are pasted together run in the same second.
     """
@@ -189,7 +189,10 @@ def revoke_command(name: str, reason: str, by: str, overrides: Path) -> int:
 
 
 def _print_statement(file: Path, override_id: str | None, scenario: str, objective: str) -> int:
-    """Print the text that an approver must sign for an override, and return 0. Raises UsageError if it is not found."""
+    """Print the text that an approver must sign to approve a release gate override, and return 0.
+
+    Raises UsageError if ``file`` does not contain the override.
+    """
     found = next(
         (
             one

@@ -163,9 +163,9 @@ def show_command(name: str, history: str, artifacts: str | None, form: str) -> i
 
 
 def _load_invocation(history: History, name: str) -> tuple[PastInvocation, tuple[PastScenario, ...]]:
-    """Return an invocation and its scenario results, given its id, the id of one of its runs, or ``latest``.
+    """Return one stored execution of ``meshkit-chaos run`` (an invocation), with its scenario results.
 
-    Raises UsageError if the history has no such invocation.
+    ``name`` is its id, the id of one of its runs, or ``latest``. Raises UsageError if the history has no such invocation.
     """
     if name == "latest":
         newest = history.invocations()
@@ -225,7 +225,10 @@ def trend_command(
 
 
 def _build_trend_rows(results: tuple[PastScenario, ...], objective: str | None) -> list[dict[str, Any]]:
-    """Return one JSON row for each run and objective, oldest first. If ``objective`` is given, include only that one."""
+    """Return the measurements of a scenario's past runs as JSON rows, one per run and objective, oldest first.
+
+    If ``objective`` is given, only that objective is included.
+    """
     return [
         {
             "at": past.at,

@@ -181,7 +181,10 @@ def _load_compared_releases(policy_file: Path, now: int) -> BaselineRetention | 
 
 
 def _format_prune_row(fate: RetentionDecision) -> tuple[str, str, str, str]:
-    """Return an invocation's row in the ``prune`` table: its time, verdict, id, and whether it is kept."""
+    """Return the row for one stored ``run`` command in the table of ``history prune``.
+
+    The cells are its time, verdict and id, and whether it is kept or pruned.
+    """
     invocation = fate.invocation
     return (
         format_utc_minute(invocation.at),

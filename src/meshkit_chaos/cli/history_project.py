@@ -55,9 +55,10 @@ def project_command(name: str | None, history: str, artifacts: str | None, remot
 
 
 def _build_main_area_owner(name: str, registered: list[Project]) -> Project:
-    """Return the project entry that assigns the history's main area to the project ``name``.
+    """Return the project entry that makes the project ``name`` the owner of a shared history's unassigned results.
 
-    Raises UsageError if the name is empty, or if the project already has an area of its own.
+    Each project has its own section (area) of the history, and the main area holds the results that were stored without a
+    project. Raises UsageError if the name is empty, or if the project already has an area of its own.
     """
     if not name.strip():
         raise UsageError(

@@ -89,7 +89,7 @@ def pull_command(remote: str, history: str, artifacts: str | None, since: str | 
 
 @contextmanager
 def _open_project_area(remote: str, history: History, *, register: bool) -> Iterator[FileStore]:
-    """Open this project's area of a remote history store.
+    """Open the section (area) of a remote history store that holds this project's results.
 
     With ``register``, as for a push, the project is registered in the remote. Otherwise, as for a pull, the local history
     records which area it reads.
@@ -112,7 +112,7 @@ def _open_project_area(remote: str, history: History, *, register: bool) -> Iter
 
 
 def _print_transfer(transferred: TransferReport, action: str, output_format: str) -> int:
-    """Print what a push or pull transferred. Return exit code 2 if anything was rejected, and 0 otherwise."""
+    """Print what a push or pull of the run history copied. Return exit code 2 if anything was rejected, and 0 otherwise."""
     for name, why in transferred.refused:
         logger.warning(f"{name}: rejected: {why}")
     if output_format == "json":

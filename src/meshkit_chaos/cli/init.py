@@ -61,7 +61,7 @@ def init_command(folder: Path, simulated: bool, mesh: str | None, form: str) -> 
 
 
 def _print_packs(output_format: str) -> int:
-    """Print the name and description of each available pack, and return 0."""
+    """Print the name and description of each available pack (a set of ready-made scenarios), and return 0."""
     known = list_packs()
     if output_format == "json":
         click.echo(format_json([{"name": pack.name, "about": pack.about} for pack in known]))
@@ -73,7 +73,7 @@ def _print_packs(output_format: str) -> int:
 
 
 def _install_pack(pack: Pack, folder: Path, output_format: str) -> int:
-    """Write the files of a pack into ``folder``, print their paths, and return 0."""
+    """Write the files of a pack (a set of ready-made scenarios) into ``folder``, print their paths, and return 0."""
     return _create_project_files(folder, pack.read_files(), output_format, "meshkit-chaos run --tag smoke")
 
 

@@ -55,8 +55,8 @@ def judge_command(place: Path, file: Path | None, form: str) -> int:
 def _judge_run(run_dir: Path, what_if_file: ScenarioFile | None, output_format: str) -> int:
     """Evaluate one stored run again, print its verdict, and return the exit code.
 
-    With ``what_if_file``, the thresholds come from that file, and a what-if verdict is not saved. Raises UsageError if the file
-    lacks the scenario or changes its steps.
+    With ``what_if_file``, the thresholds come from that scenario file instead of the recorded ones, and such a hypothetical
+    verdict is not saved. Raises UsageError if the file lacks the scenario or changes its steps.
     """
     record = read_record(run_dir)
     require_fault_plugins([record])

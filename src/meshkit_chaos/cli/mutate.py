@@ -86,7 +86,7 @@ def _find_recorded_scenario(record: Record, scenario_file: ScenarioFile | None) 
 
 
 def _serialize_mutant(folder: Path, scenario: str, mutant: Mutant) -> dict[str, Any]:
-    """Return the JSON object for the result of one mutation of the run in ``folder``."""
+    """Return the JSON object for one mutation test: an objective's verdict on deliberately distorted samples of a run."""
     return {
         "run": str(folder),
         "scenario": scenario,
@@ -100,7 +100,7 @@ def _serialize_mutant(folder: Path, scenario: str, mutant: Mutant) -> dict[str, 
 
 
 def _format_results(results: list[dict[str, Any]]) -> Iterator[str]:
-    """Yield the text report of the mutation results, grouped by run and objective."""
+    """Yield a text report of whether objectives detected deliberately distorted samples, by run and objective."""
     for scenario, run in dict.fromkeys((mutant["scenario"], mutant["run"]) for mutant in results):
         yield f"{scenario}  ({run})"
         run_results = [mutant for mutant in results if mutant["run"] == run]
@@ -112,19 +112,25 @@ def _format_results(results: list[dict[str, Any]]) -> Iterator[str]:
 
 
 def _get_symbol(mutant: dict[str, Any]) -> str:
-    """Return a mutant's symbol: ✗ if it went undetected, · if it passed as allowed, and ✓ if it was detected."""
+    """Return the symbol for a mutation test, which checks that an objective fails on distorted samples.
+
+    It is ✗ if the distortion went undetected, · if the objective passed as it is allowed to, and ✓ if it was detected.
+    """
     return "✗" if mutant["survives"] else "·" if mutant["verdict"] == "pass" else "✓"
 
 
 def _explain_pass(mutant: dict[str, Any]) -> str:
-    """Explain why the objective passed despite the mutation. Return an empty string if it did not pass."""
+    """Explain why an objective passed although its samples were deliberately distorted. Return "" if it did not pass."""
     if mutant["survives"]:
         return f"still passes although {MUTATIONS[mutant['mutation']]}: {mutant['sentence']}"
     return "as the objective allows" if mutant["verdict"] == "pass" else ""
 
 
 def _summarize_results(results: list[dict[str, Any]]) -> int:
-    """Log a summary of the mutations. Return exit code 1 if one went undetected, 2 if none was tested, and otherwise 0."""
+    """Log how many deliberate distortions of the samples the objectives did not detect, and return the exit code.
+
+    The code is 1 if a distortion went undetected, 2 if none was tested, and otherwise 0.
+    """
     if not results:
         logger.warning("nothing was tested, because no key objective passed in the original run")
         return NOTHING

@@ -163,7 +163,10 @@ def compare_command(then: str, now: str, history: str, max_growth: str | None, f
 
 
 def _load_binary_facts(source: str, history: str) -> dict[str, BinaryFacts | None]:
-    """Return the properties of binaries by name, from a binary, a ``native build`` result or a subject label KEY=VALUE."""
+    """Return the properties of binaries, such as their size and libraries, by name.
+
+    ``source`` is a binary, a result of ``native build``, or a build label KEY=VALUE that selects a run in the history.
+    """
     from meshkit_chaos.native.verify import verify  # noqa: PLC0415  # start-up time
 
     path = Path(source)
@@ -176,7 +179,10 @@ def _load_binary_facts(source: str, history: str) -> dict[str, BinaryFacts | Non
 
 
 def _load_binaries_from_history(subject: str, history: str) -> dict[str, BinaryFacts | None]:
-    """Return the binaries of the newest run that has the subject label and recorded any. Raises UsageError if none did."""
+    """Return the properties of the binaries of the newest stored run that has the build label ``subject`` (KEY=VALUE).
+
+    Runs that recorded no binaries are skipped. Raises UsageError if none recorded any.
+    """
     from meshkit_chaos.history.data_model import ResultQuery  # noqa: PLC0415  # start-up time
     from meshkit_chaos.history.project_history import open_history  # noqa: PLC0415  # start-up time
 

@@ -130,9 +130,10 @@ def _parse_option(option: str, parse: Callable[[], T]) -> T:
 
 
 def _choose_hold(kind: str, hold_option: str | None, objectives: Sequence[ObjectiveSketch]) -> Duration | None:
-    """Return how long the fault stays active: the ``--hold`` value, a default, or None for a momentary fault.
+    """Return how long a new scenario's fault stays active: the ``--hold`` value, a default, or None for a momentary fault.
 
-    The default outlasts every ``converge`` limit. Otherwise the revert could end the outage and cause a pass.
+    The default outlasts every time limit that counts from the injection. Otherwise reverting the fault could end the outage and
+    cause a pass.
     """
     from meshkit_chaos.faults import CATALOGUE  # noqa: PLC0415  # start-up time
     from meshkit_chaos.slo import Duration  # noqa: PLC0415  # start-up time

@@ -59,7 +59,7 @@ LEASE = click.option(
 
 
 def report_deliveries(entries: Sequence[OutboxRow], now: int) -> int:
-    """Log undelivered messages and a summary. Return exit code 0 if every due message was delivered, and 2 otherwise."""
+    """Log undelivered notifications and a summary. Return exit code 0 if every due one was delivered, and 2 otherwise."""
     undelivered = [one for one in entries if one.needs_attention(now)]
     for delivery in (one.delivery for one in undelivered):
         logger.warning(

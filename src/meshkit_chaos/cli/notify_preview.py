@@ -103,7 +103,10 @@ def _open_history_or_empty(location: str, artifacts: str | None, routes_file: Ro
 def _explain_routing(
     history: History, results: Sequence[EvaluatedBundle], invocation_ids: Sequence[str], routing: Routing
 ) -> tuple[ExplainedEvent, ...]:
-    """Explain which routes match each event of the given results and of the given stored invocations."""
+    """Explain which notification routes match each event, such as a failure, in the given results.
+
+    ``results`` come from results directories, and ``invocation_ids`` select results that are stored in the history.
+    """
     from meshkit_chaos.notify.route_explanations import explain_routing  # noqa: PLC0415  # start-up time
 
     stored = [invocation for name in invocation_ids if (invocation := history.invocation(name)) is not None]
@@ -112,7 +115,7 @@ def _explain_routing(
 
 
 def _format_explanation(explanation: ExplainedEvent) -> list[str]:
-    """Return the lines that show an event, and whether and why each route matches it."""
+    """Return the lines that show an event, and whether and why each notification route matches it."""
     from meshkit_chaos.report.text_escaping import escape_unprintable  # noqa: PLC0415  # start-up time
 
     note = f" (quiet: {explanation.quiet})" if explanation.quiet else " (no route matches)" if explanation.is_unrouted else ""
@@ -122,9 +125,9 @@ def _format_explanation(explanation: ExplainedEvent) -> list[str]:
 
 
 def _evaluate_results_directory(out: Path) -> EvaluatedBundle:
-    """Derive the history entries of a results directory without storing them.
+    """Evaluate the runs in a results directory as an import into the history would, but store nothing.
 
-    Raises HistoryProblem if the directory contains no invocation.
+    Raises HistoryProblem if the directory has no invocation log.
     """
     from meshkit_chaos.history.evidence_archives import collect_evidence  # noqa: PLC0415  # start-up time
     from meshkit_chaos.history.evidence_files import INVOCATION_LOG  # noqa: PLC0415  # start-up time
@@ -139,9 +142,10 @@ def _evaluate_results_directory(out: Path) -> EvaluatedBundle:
 def _render_messages(
     routes_file: RoutesFile, actions: Sequence[NotifyAction], threads: dict[tuple[str, str], tuple[Delivery, ...]]
 ) -> list[tuple[NotifyAction, RequestPreview | None, str]]:
-    """Render each notification as its channel would send it.
+    """Render each notification as its channel would send it, for a preview.
 
-    Each result holds the action, the rendered message, and an error text. The message is None if the channel cannot be opened.
+    ``threads`` holds the earlier deliveries by channel and topic. Each result holds the notification, the rendered message, and
+    an error text. The message is None if the channel cannot be opened.
     """
     messages: list[tuple[NotifyAction, RequestPreview | None, str]] = []
     senders: dict[str, Sender] = {}

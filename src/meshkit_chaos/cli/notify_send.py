@@ -82,7 +82,11 @@ def send_command(
 def _flush_outbox(
     history: History, routes_file: RoutesFile, decided: EnqueueResult, *, wait: str, lease: str = "3m", output_format: str
 ) -> int:
-    """Send the pending messages and report the outcome. Return exit code 0 if all due ones were delivered, or else 2."""
+    """Send the pending notifications and report the outcome. Return exit code 0 if all due ones were delivered, or else 2.
+
+    ``decided`` holds the notifications that were just queued. ``wait`` is how long to keep retrying, and ``lease`` is the time
+    after which another sending process is assumed to have crashed.
+    """
     from meshkit_chaos.notify.outbox import Outbox  # noqa: PLC0415  # start-up time
 
     for action in decided.new:

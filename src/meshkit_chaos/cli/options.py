@@ -82,7 +82,10 @@ def parse_key_values(values: Sequence[str], *, option: str) -> dict[str, str]:
 
 
 def parse_pinned_subject(values: Sequence[str]) -> dict[str, str]:
-    """Parse the ``--subject`` labels for storage, replacing a git ref with its commit hash because a ref can move."""
+    """Parse the ``--subject`` labels (KEY=VALUE) that identify the build under test, for storage.
+
+    A git ref is replaced with its commit hash, because a ref can move.
+    """
     labels = parse_key_values(values, option="--subject")
     if labels.keys().isdisjoint(("commit", "branch")):
         return labels

@@ -119,7 +119,7 @@ def shrink_command(
 def _report_result(
     result: ShrinkOutcome, failed: FailedRun, attempts: ShrinkAttempts, out: Path, *, environment: str, output_format: str
 ) -> int:
-    """Write the reduced scenario to ``out``, print it, and return the exit code of ``shrink``.
+    """Write the smallest failing scenario that ``shrink`` found to ``out``, print it, and return the exit code.
 
     If the failure could not be reproduced, only a warning is logged.
     """
@@ -170,7 +170,7 @@ def _report_result(
 
 
 def _format_moment_option(plan: Plan) -> str:
-    """Return the ``--moment`` argument that repeats the plan's injection offset, or "" if the seed determines it."""
+    """Return the ``--moment`` argument that repeats a run's delay before its first fault, or "" if the seed determines it."""
     return f" --moment {plan.moment}" if plan.aimed else ""
 
 

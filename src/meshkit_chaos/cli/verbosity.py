@@ -14,7 +14,7 @@ from meshkit_chaos.logs import clear_redactors, logger
 
 
 class _StderrHandler(logging.Handler):
-    """Prints each message on stderr. A closed pipe or terminal does not stop the command."""
+    """A logging handler that prints each message on stderr. A closed pipe or terminal does not stop the command."""
 
     def emit(self, record: logging.LogRecord) -> None:
         """Print the log record on stderr. If stderr is closed, discard this and all later output."""

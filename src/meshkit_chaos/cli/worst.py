@@ -98,7 +98,7 @@ def _parse_time_budget(text: str | None) -> Duration | None:
 
 
 def _log_worst_offset(verdict: InvocationVerdict, rerun_args: Sequence[str]) -> None:
-    """Log the worst injection offset, the recovery time measured there, and the command that repeats it."""
+    """Log the injection time that caused the longest recovery, that recovery time, and the command that repeats the run."""
     worst = find_worst_run(verdict.runs)
     if worst is None:
         logger.warning("no run measured a recovery time, so there is no worst offset")

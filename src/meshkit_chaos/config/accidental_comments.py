@@ -16,11 +16,12 @@ class AccidentalComments:
     """An index of the comments in YAML text that may have cut off a string. Positions are character offsets."""
 
     def __init__(self, text: str) -> None:
+        """Find each ``#`` in YAML text that starts a comment, but was probably meant as part of a string."""
         self._text = text
         self._places = [found.start() for found in ACCIDENTAL_COMMENT.finditer(text)]
 
     def behind(self, end: int) -> str:
-        """Return the comment that cut off the unquoted string ending at ``end``, or an empty string if there is none."""
+        """Return the YAML comment that cut off the unquoted string which ends at offset ``end``, or an empty string."""
         if not self._places:
             return ""
         number = bisect_left(self._places, end)
@@ -30,7 +31,10 @@ class AccidentalComments:
         return self._line_from(offset)
 
     def quoted_with_comment(self, start: int, end: int) -> str:
-        """Return the string at ``start`` and its comment in quotes, or an empty string if it spans several lines."""
+        """Return a YAML string that a ``#`` cut off, rejoined with the comment and quoted, as a suggested fix.
+
+        ``start`` and ``end`` are the string's offsets. The result is empty if the string spans several lines.
+        """
         whole = self._line_from(start)
         return "" if "\n" in self._text[start:end] else double_quote(whole)
 

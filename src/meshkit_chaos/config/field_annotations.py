@@ -46,7 +46,10 @@ class AfterValidator(Struct, frozen=True):
 
 
 class SiblingValidator(Struct, frozen=True):
-    """Like ``AfterValidator``, but the function also receives the valid keys that are declared earlier."""
+    """An annotation whose function validates a YAML value against the other keys of the same mapping.
+
+    It runs after the value's type was validated, and also receives the valid keys that are declared earlier.
+    """
 
     read: Callable[[Any, dict[str, Any]], Any]
 
@@ -73,6 +76,7 @@ class JsonSchemaType:
     """An annotation that gives a custom value type its title and JSON Schema."""
 
     def __init__(self, title: str, **schema: Any) -> None:
+        """Store the title and the JSON Schema keywords of a custom YAML value type."""
         self.schema = {TYPE_TITLE_KEY: title, **schema}
 
 

@@ -32,6 +32,7 @@ class FieldBinding:
     """
 
     def __init__(self, field: Any, shown: dict[str, Any]) -> None:
+        """Bind a YAML key to a struct ``field``. ``shown`` overrides the default that the key's JSON Schema documents."""
         self.kind, self.name = field.__objclass__, field.__name__
         default = field_default(field)
         self._shown = shown or ({} if default in _EMPTY_DEFAULTS else {"default": to_yaml_value(default)})
@@ -42,7 +43,10 @@ class FieldBinding:
 
 
 def build_value(kind: Callable[Fields, Value], text: StrictModel, /, *args: Fields.args, **explicit: Fields.kwargs) -> Value:
-    """Build a ``kind`` value from the explicit arguments, then the bound keys of ``text``, then its defaults."""
+    """Build a struct of the type ``kind`` from ``text``, a validated YAML mapping.
+
+    Each field comes from an explicit argument, or else from the YAML key that is bound to it, or else from its default.
+    """
     bound = {field: found for key, field in _bound_keys(type(text), kind) if (found := getattr(text, key)) is not None}
     fields: dict[str, Any] = {name: tuple(found) if isinstance(found, list) else found for name, found in bound.items()}
     return kind(*args, **fields | explicit)
@@ -50,13 +54,13 @@ def build_value(kind: Callable[Fields, Value], text: StrictModel, /, *args: Fiel
 
 @cache
 def _bound_keys(model: type[StrictModel], kind: object) -> tuple[tuple[str, str], ...]:
-    """Return a (key, field name) pair for each key of the model that is bound to a field of ``kind``."""
+    """Return a (key, field name) pair for each YAML key of a model that fills a field of the struct type ``kind``."""
     bound = ((key, info.json_schema_extra) for key, info in model.model_fields.items())
     return tuple((key, binding.name) for key, binding in bound if isinstance(binding, FieldBinding) and binding.kind is kind)
 
 
 def as_list_field(field: tuple[Item, ...]) -> list[Item]:
-    """Cast a tuple field to a list type, so that it can be bound to a YAML key that holds a list."""
+    """Cast a struct's tuple field to a list for the type checker, so that a YAML key that holds a list can fill it."""
     return cast(list[Item], field)
 
 

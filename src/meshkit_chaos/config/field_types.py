@@ -77,6 +77,7 @@ def describe_value(value: object) -> str:
 
 
 def _validation_error(kind: str, message: str, hint: str = "") -> PydanticCustomError:
+    """Build the pydantic error of the type ``kind`` for an invalid YAML value, with a message and a hint for the user."""
     # Pass the message as context, so that braces in it are not treated as placeholders.
     return PydanticCustomError(kind, "{said}", {"said": message, "hint": hint})
 
@@ -84,7 +85,10 @@ def _validation_error(kind: str, message: str, hint: str = "") -> PydanticCustom
 def _quantity_validator(
     parse: Callable[[str], Parsed], expected: str, example: Callable[[int | float], str]
 ) -> Callable[[Any], Parsed]:
-    """Return a validator that parses a string with ``parse``. ``example`` builds the hint for a bare number."""
+    """Return a pydantic validator that parses a YAML quantity, such as a duration or a size, with ``parse``.
+
+    ``expected`` describes valid values in errors, and ``example`` builds the hint for a number without a unit.
+    """
 
     def validate(value: Any) -> Parsed:
         """Parse a YAML string as a quantity, or raise PydanticCustomError."""
@@ -101,6 +105,7 @@ def _quantity_validator(
 
 
 def _parse_positive_duration(value: Any) -> Duration:
+    """Parse a YAML duration such as ``5s``, and reject zero."""
     duration = _parse_duration(value)
     if duration.ns <= 0:
         raise _validation_error("quantity", f"{value!r} is zero; expected more than zero")
@@ -125,6 +130,7 @@ def _parse_share(value: Any) -> Ratio:
 
 
 def _parse_positive_share(value: Any) -> Ratio:
+    """Parse a YAML share such as ``5%`` or ``0.05``, and reject zero."""
     share = _parse_share(value)
     if share.value <= 0:
         raise _validation_error("quantity", f"{value!r} is zero; expected more than 0%")
@@ -163,6 +169,7 @@ def _parse_query_text(value: Any) -> str:
 
 
 def _parse_string(value: Any) -> str:
+    """Return a YAML value if it is a string. Raises PydanticCustomError otherwise."""
     if not isinstance(value, str):
         raise _validation_error("text", f"expected a string, got {describe_value(value)}", _quoting_hint(value))
     return value
@@ -271,7 +278,7 @@ def discriminate_by_key(*keys: str, what: str) -> Discriminator:
     """
 
     def choose(value: Any) -> str | None:
-        """Return the union tag for the first identifying key that a mapping has, or None."""
+        """Return the pydantic union tag for a YAML mapping, from the first key that identifies a variant, or None."""
         if not isinstance(value, dict):
             return None
         exact = next((name for name in keys if name in value), None)

@@ -29,7 +29,7 @@ def fields_by_key(model: type[StrictModel]) -> dict[str, KeyInfo]:
 
 
 def _child_annotation(annotation: Any, part: str | int) -> Any:
-    """Return the type under one key, list index or union tag of an annotation, or None if there is none."""
+    """Return the type that one step of a pydantic error path (a key, list index or union tag) leads to, or None."""
     if isinstance(part, str) and part.startswith(TAG_PREFIX):
         return _variant_with_tag(annotation, part)
     for form in _union_variants(annotation):

@@ -46,7 +46,10 @@ class ProblemCollector:
     def report(
         self, rule: str, place: KeyPath, message: str, *, hint: str = "", of_key: bool = False, severity: Severity | None = None
     ) -> None:
-        """Add a problem at a key path. ``severity`` overrides the rule's own, and ``of_key`` points at the key."""
+        """Record a lint problem at the key path ``place`` in the YAML file.
+
+        ``severity`` overrides the rule's own. With ``of_key``, the problem points at the key instead of the value.
+        """
         line, column = line_and_column(self.root, place, of_key=of_key)
         level = severity or RULES[rule].severity
         problem = Problem(path=self.path, line=line, column=column, rule=rule, message=message, hint=hint, severity=level)
@@ -64,7 +67,7 @@ class Location(Struct, frozen=True, gc=False):
     place: KeyPath
 
     def child(self, *parts: str | int) -> Location:
-        """Return the location that the given keys and list indices lead to from here."""
+        """Return the location in the YAML file that the given keys and list indices lead to from this one."""
         return Location(self.findings, (*self.place, *parts))
 
     def report(

@@ -52,7 +52,10 @@ def _format_problem(problem: Problem, lines: list[str]) -> str:
 
 
 def _excerpt(line: str, column: int) -> tuple[str, str]:
-    """Return a line's text before and from a column, shortened and sanitised. A tab counts as one column."""
+    """Split a source line at a column, for display above a caret, and shorten and sanitise both parts.
+
+    A tab counts as one column.
+    """
     start = max(0, column - _MAX_EXCERPT_WIDTH // 2)
     before, after = line[start : column - 1], line[column - 1 : start + _MAX_EXCERPT_WIDTH]
     return sanitise_for_terminal(before), sanitise_for_terminal(after)

@@ -50,9 +50,11 @@ class StrictModel(ABC):  # only subclasses have keys
         cls.model_fields = {name: found for name, found in _class_attributes(cls).items() if isinstance(found, KeyInfo)}
 
     def __init__(self, **written: Any) -> None:
+        """Validate the keyword arguments as the model's YAML keys, and store them. Raises ValidationError."""
         _validator_for(type(self)).validate_python(written, self_instance=self)
 
     def __setattr__(self, name: str, value: object) -> None:
+        """Raise AttributeError, because a model is immutable."""
         raise AttributeError(f"{type(self).__name__} is frozen: {name} cannot be set")
 
     def __repr__(self) -> str:
@@ -112,6 +114,7 @@ class _SchemaBuilder:
     """A builder of pydantic-core schemas. Models are defined once and referenced, because they can be recursive."""
 
     def __init__(self) -> None:
+        """Start with no model schemas defined."""
         self.models: dict[str, Any] = {}
 
     def build(self, annotation: Any) -> Any:
@@ -132,7 +135,7 @@ class _SchemaBuilder:
         return {"type": annotation.__name__} if annotation in _SCALAR_TYPES else self._model_reference(annotation)
 
     def _annotated_schema(self, kind: Any, metadata: tuple[object, ...]) -> Any:
-        """Return the schema of an ``Annotated`` type. The last item of ``metadata`` is applied outermost."""
+        """Return the pydantic-core schema of ``Annotated[kind, *metadata]``. The last metadata item is applied outermost."""
         if not metadata:
             return self.build(kind)
         match metadata[-1]:
@@ -148,7 +151,7 @@ class _SchemaBuilder:
         return self._apply_annotation(self._annotated_schema(kind, metadata[:-1]), metadata[-1])
 
     def _apply_annotation(self, inner: Any, mark: object) -> Any:
-        """Wrap a schema in the validator, limits or JSON Schema that ``mark`` specifies."""
+        """Wrap the pydantic-core schema ``inner`` in the validator, limits or JSON Schema of one ``Annotated`` item."""
         match mark:
             case marks.JsonSchemaType(schema=json_schema):
                 return inner | {"metadata": {"pydantic_js_functions": [lambda *_: dict(json_schema)]}}

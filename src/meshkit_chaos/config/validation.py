@@ -29,6 +29,7 @@ class LoadResult(Generic[Value]):
 
     @property
     def errors(self) -> tuple[Problem, ...]:
+        """The problems in the loaded file that are errors, as opposed to warnings."""
         return tuple(problem for problem in self.problems if problem.severity == "error")
 
 
@@ -40,7 +41,7 @@ def make_load_result(value: Value | None, problems: Iterable[Problem]) -> LoadRe
 
 
 def merge_with_yaml_problems(parsed: ParsedYaml, problems: Iterable[Problem]) -> tuple[Problem, ...]:
-    """Return the YAML problems, plus those of ``problems`` at positions that have no YAML problem."""
+    """Return the YAML parser's problems, plus those of ``problems`` at positions where the parser reported none."""
     reported = {(problem.line, problem.column) for problem in parsed.problems}
     return (*parsed.problems, *(problem for problem in problems if (problem.line, problem.column) not in reported))
 

@@ -52,7 +52,7 @@ def line_and_column(root: YamlNode, place: KeyPath, *, of_key: bool = False) -> 
 
 
 def _find_node(root: YamlNode, place: KeyPath) -> tuple[YamlNode, tuple[int, int]]:
-    """Return the deepest node on the path, and the position of its key."""
+    """Return the deepest YAML node that exists along a key path, and the line and column of its key."""
     node, key_position = root, (root.line, root.column)
     for part in place:
         if part == "[key]":
@@ -68,7 +68,7 @@ def _find_node(root: YamlNode, place: KeyPath) -> tuple[YamlNode, tuple[int, int
 
 
 def _restore_spelling(text: str, node: YamlNode) -> str:
-    """Restore the user's spelling of a value in a message: validators see 1.1 where the file has 1.10."""
+    """Rewrite an error message to show a YAML value as the user spelt it: validators see 1.1 where the file has 1.10."""
     items = node.children if isinstance(node.children, list) else []
     scalar = next((one for one in (node, *items) if one.written), None)
     if scalar is None:
@@ -110,7 +110,7 @@ def to_problems(all_errors: Sequence[ErrorDetails], *, model: type[StrictModel],
 
 
 def _nearest_key(model: type[StrictModel], place: KeyPath, root: YamlNode) -> str | None:
-    """Return the valid key that is closest to an unknown one, preferring keys that are not already set."""
+    """Return the valid YAML key that is most similar to the unknown key at ``place``, preferring keys that are not set."""
     parent = model_at(model, place[:-1])
     siblings = _mapping_at(root.data, place[:-1])
     keys = list(fields_by_key(parent)) if parent is not None else []
@@ -181,7 +181,10 @@ def _describe_limit_error(kind: str, name: str, context: Mapping[str, Any], valu
 
 
 def _wrong_type_hint(kind: str, value: object) -> str:
-    """Return a hint to write a value as a list or to quote it, or an empty string if neither helps."""
+    """Return a hint to put a YAML value of the wrong type in a list or in quotes, or an empty string if neither helps.
+
+    ``kind`` is the type of the pydantic error.
+    """
     if kind == "list_type" and isinstance(value, str | int | float):
         return f"write [{format_list_item(value) if isinstance(value, str) else str(value).lower()}]"
     return f'quote it: "{value}"' if kind == "string_type" and isinstance(value, int | float) else ""

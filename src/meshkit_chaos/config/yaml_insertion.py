@@ -59,7 +59,10 @@ class FlowCollection(NamedTuple):
         return self.whole[self.start : self.end]
 
     def with_items(self, added: Any) -> str:
-        """Return the YAML text with items appended to this collection, on separate lines if the last item has its own."""
+        """Return the whole YAML text with the items ``added`` appended to this bracketed list or mapping.
+
+        Each new item gets its own line if the last existing item has one.
+        """
         items = (
             [json.dumps(item, ensure_ascii=False) for item in added] if isinstance(added, list) else _format_json_pairs(added)
         )
@@ -127,7 +130,7 @@ def append_under_key(text: str, key: str, block: str) -> str:
 
 
 def _verify_only_appended(before: str, after: str, key: str, block: str) -> None:
-    """Raise ValueError unless ``after`` parses as ``before`` plus the block.
+    """Raise ValueError unless the YAML text ``after`` parses as ``before`` with ``block`` appended under ``key``.
 
     An anchor on the list, or a block scalar that keeps blank lines, could make one addition change a second value.
     """
@@ -139,7 +142,10 @@ def _verify_only_appended(before: str, after: str, key: str, block: str) -> None
 
 
 def _insert_first_entry(text: str, root: YamlNode, key: str, block: str) -> str:
-    """Put the block below a key that has no value, or add the key at the end of the file."""
+    """Return YAML text with ``block`` inserted under a top-level key that has no value yet.
+
+    A missing key is added at the end of the file.
+    """
     lines, keys = text.splitlines(), root.keys or {}
     indent = " " * (root.column - 1)
     items = [f"{indent}  {line}" if line else line for line in block.strip("\n").splitlines()]
@@ -159,7 +165,7 @@ def _append_block_style(text: str, root: YamlNode, key: str, block: str) -> str:
 
 
 def _replace_empty_brackets(text: str, root: YamlNode, key: str, empty: FlowCollection, block: str) -> str:
-    """Replace ``key: []`` with the block on its own lines, and keep any trailing comment."""
+    """Return YAML text with the empty brackets of ``key: []`` replaced by ``block``, keeping any trailing comment."""
     assert root.keys is not None
     line, column = root.keys[key]
     indent = " " * (column + 1)
@@ -218,5 +224,8 @@ def _last_line_of_value(root: YamlNode, key: str, lines: list[str]) -> int:
 
 
 def _document_end(lines: list[str], *, after: int) -> int:
-    """Return the index of the first ``---`` or ``...`` line from ``after`` on, or else the number of lines."""
+    """Return the index of the line that ends a YAML document (``---`` or ``...``), or else the number of lines.
+
+    The search starts at the line index ``after``.
+    """
     return next((number for number, line in enumerate(lines) if number >= after and _DOCUMENT_MARKER.match(line)), len(lines))

@@ -115,6 +115,8 @@ class _OpenCollection(Struct, gc=False):
 
 @dataclass(slots=True)
 class _TreeBuilder:
+    """A builder that turns YAML parser events into a tree of nodes with positions, and collects problems on the way."""
+
     path: str
     comments: AccidentalComments = field(default_factory=lambda: AccidentalComments(""))
     problems: list[Problem] = field(default_factory=list)
@@ -199,7 +201,7 @@ class _TreeBuilder:
         return name, line, column
 
     def warn_of_accidental_comment(self, event: Any, comment: str) -> None:
-        """Warn that a ``#`` cut off an unquoted string."""
+        """Warn that a ``#`` cut off an unquoted YAML string, because it started the ``comment``."""
         if len(self.warnings) >= MAX_PROBLEMS:
             return
         mark, whole = event.start_mark, self.comments.quoted_with_comment(event.start_mark.index, event.end_mark.index)
@@ -308,7 +310,7 @@ class _TreeBuilder:
             frame.key = None
 
     def reject_tag(self, event: Any) -> None:
-        """Report a problem if the event has a YAML tag."""
+        """Report a problem if a YAML parser event has a tag such as ``!!str``, because tags are not supported."""
         if event.tag is not None:
             mark = event.start_mark
             hint = 'quote the string: "!= 1"' if str(event.tag).endswith(("!=", "!")) else "remove the tag"
@@ -321,7 +323,7 @@ class _TreeBuilder:
             self.abort(event, "MC004", f"more than {MAX_NODES:,} values up to here", "split the file")
 
     def report(self, line: int, column: int, rule: str, message: str, hint: str = "") -> None:
-        """Record a problem, and abort parsing if there are too many."""
+        """Record a problem at a position in the YAML file, and abort parsing if there are too many."""
         self.problems.append(Problem(path=self.path, line=line, column=column, rule=rule, message=message, hint=hint))
         if len(self.problems) >= MAX_PROBLEMS:
             raise _ParseAbortedError

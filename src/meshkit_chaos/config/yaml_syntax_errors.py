@@ -50,7 +50,10 @@ def syntax_problem(error: yaml.YAMLError, *, text: str, path: str) -> Problem:
 
 
 def diagnose_space_in_key(key: str) -> tuple[str, str] | None:
-    """Return a message and a hint if unusual white space has made a key swallow its indentation, dash or value."""
+    """Return a message and a hint if a YAML key contains an unusual space where the syntax needs an ordinary one.
+
+    Such a character makes the key swallow its indentation, list dash or value. Returns None otherwise.
+    """
     found = _SPACE_IN_KEY.search(key)
     return _describe_space(found[0]) if found else None
 
@@ -87,7 +90,7 @@ def _diagnose_unusual_space(text: str, index: int) -> tuple[int, str, str] | Non
 
 
 def _parsed_length(text: str) -> int:
-    """Return how far the parser gets; more than the length of the text if it is valid."""
+    """Return the offset of the first syntax error in YAML text, or more than its length if the text is valid."""
     try:
         for _ in yaml.parse(text, Loader=Loader):
             pass

@@ -66,9 +66,9 @@ class Case:
         )
 
     async def until(self, environment: Environment, wrong: Callable[[States], str], rule: str) -> States:
-        """Poll the members' states until ``wrong`` reports no problem, and return those states.
+        """Poll the members' states until the function ``wrong`` returns no problem description, and return those states.
 
-        On a timeout, raises Broken with the rule and the last problem.
+        On a timeout, raises Broken with the text of the conformance ``rule`` and the last problem.
         """
         problem, states = "it was never observed", dict[str, Any]()
         for _ in range(max(1, round(self.within_s / _POLL_INTERVAL_S))):
@@ -79,7 +79,10 @@ class Case:
         raise Broken(f"{rule}: {problem}")
 
     async def as_before(self, environment: Environment, before: States, rule: str) -> None:
-        """Wait until every member's fingerprint matches ``before`` again. Raises Broken on a timeout."""
+        """Wait until every member is back in its state in ``before``: up or paused, with the same binary and configuration.
+
+        Raises Broken, naming the conformance ``rule``, on a timeout.
+        """
         await self.until(environment, lambda now: "; ".join(diff_fingerprints(dict(before), dict(now))), rule)
 
 

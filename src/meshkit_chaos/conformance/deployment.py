@@ -19,6 +19,7 @@ def deploying(file: Path) -> Callable[[], AbstractAsyncContextManager[Environmen
 
     @asynccontextmanager
     async def deploy() -> AsyncIterator[Environment]:
+        """Deploy the environment in a temporary directory, provide it, and tear it down afterwards."""
         description = load_environment_file(file)
         with tempfile.TemporaryDirectory(prefix="meshkit-chaos-conformance-") as folder:
             request = EnvironmentRequest(

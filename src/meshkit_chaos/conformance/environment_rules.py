@@ -54,7 +54,10 @@ _UNKNOWN_MEMBER: Final = "no-such-member"
 def build_trial_calls(
     environment: Environment, without: Collection[LeverName] = ()
 ) -> dict[LeverName, tuple[LeverCall, LeverCall]]:
-    """Return, for each disruptive action that the environment supports, a call on the first member and its undo."""
+    """Return, by name, an example call and its undo for each disruptive action that the environment supports.
+
+    The conformance checks run these actions, such as kill or pause, on the first member. Those in ``without`` are left out.
+    """
     members = environment.capabilities().members
     member, others = members[0], members[1:]
     shape = Shape(member=member, towards=others, policy=LinkPolicy(cut=True), layer=_LAYER, lasting=_FAULT_DURATION)
@@ -71,21 +74,24 @@ def build_trial_calls(
 
 
 def _mild_condition_calls(member: str) -> Iterator[tuple[Impose, Lift]]:
-    """Yield an apply call and a remove call for each general condition, mild enough not to crash the member."""
+    """Yield the calls that apply and remove each resource limit, full disk, clock shift or certificate change on a member.
+
+    They are mild enough not to crash it.
+    """
     limits = (DescriptorLimit(more=50), CpuLimit(share=0.5), MemoryLimit(more=2**26), IoLimit(size=2**20))
     return _impose_and_lift_calls(member, *limits, DiskFill(left=2**20), MovedClock(ahead=60), OtherCertificate(what="rotated"))
 
 
 def _system_specific_calls(member: str) -> Iterator[tuple[Impose, Lift]]:
-    """Yield the apply and remove calls for the conditions that depend on the member's programs or on custom actions.
+    """Yield example calls that apply and remove the faults that need a specific program or custom action on a member.
 
-    Only a case with that specific fault can really inject these.
+    The names in them are placeholders. Only a conformance case with that specific fault can really inject these.
     """
     return _impose_and_lift_calls(member, ProcessHit(act="pause", program="no-such-program"), NamedLever(name="no-such-lever"))
 
 
 def _impose_and_lift_calls(member: str, *conditions: Condition) -> Iterator[tuple[Impose, Lift]]:
-    """Yield, for each condition, the call that applies it to the member and the call that removes it."""
+    """Yield, for each resource limit or other condition, the calls that apply it to the member and that remove it."""
     for condition in conditions:
         lever = condition_name(condition)
         yield (
@@ -121,13 +127,14 @@ async def members_are_seen(case: Case) -> None:
 
 
 def _describe_members_not_up(states: States, members: tuple[str, ...]) -> str:
+    """List the members that are missing, down or paused as text, or return an empty string if all are up."""
     return ", ".join(
         f"{name} is not up" for name in members if name not in states or not states[name].up or states[name].paused
     )
 
 
 async def levers_act_and_are_undone(case: Case) -> None:
-    """Check that each action affects only its member, that its undo restores the fingerprint, and that both are idempotent."""
+    """Check that each action affects only its member, that its undo restores the member, and that both are idempotent."""
     async with case.open() as environment:
         before = await environment.observe()
         for lever, (call, undo) in build_trial_calls(environment, case.without).items():

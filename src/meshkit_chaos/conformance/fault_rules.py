@@ -14,6 +14,10 @@ from meshkit_chaos.json_codec import decode, encode
 
 
 def _inject_and_revert_calls(case: Case, aim: Aim) -> tuple[tuple[LeverCall, ...], tuple[LeverCall, ...]]:
+    """Return the action calls that inject a conformance case's fault, and those that revert it.
+
+    ``aim`` holds the fault's targets and parameters.
+    """
     assert case.fault is not None
     return case.fault.inject(aim), case.fault.revert(aim)
 
@@ -68,6 +72,7 @@ async def _wait_for_effect(case: Case, environment: Environment, before: States,
     aim = case.aim(environment)
 
     def describe_missing_effects(states: States) -> str:
+        """Describe each target on which the fault's effect is not yet observed, or return an empty string."""
         problems = {member: effect(aim, member, before, states) for member in aim.targets}
         return "; ".join(f"{member}: {problem}" for member, problem in problems.items() if problem)
 
@@ -75,6 +80,7 @@ async def _wait_for_effect(case: Case, environment: Environment, before: States,
 
 
 async def _run_calls(environment: Environment, calls: tuple[LeverCall, ...]) -> None:
+    """Run these actions, such as killing or starting a member, on the environment in order."""
     for call in calls:
         await environment.pull(call)
 

@@ -67,7 +67,7 @@ Altered logs raise HistoryProblem.
 
 @contextmanager
 def no_evidence(invocation: str) -> Iterator[Results | None]:
-    """Yield None instead of an invocation's evidence. This is the default for pages that use only the index."""
+    """Yield None instead of an invocation's stored journals and samples. This is the default when none are available."""
     del invocation
     yield None
 
@@ -101,11 +101,11 @@ def no_deliveries(count: int) -> tuple[Delivery, ...]:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class GateFiles:
-    """Callbacks that load the gate's inputs and records, called again for each page.
+    """Callbacks that load the release gate's inputs and records, called again for each dashboard page.
 
-    ``overrides`` loads the overrides, and ``log`` loads the bytes of the gate log, or None if there is no log. ``decide`` makes
-    the same decision as ``gate check``. ``forms`` reports which scenarios a branch has. ``decisions`` loads the decisions
-    stored in the history, oldest first.
+    ``overrides`` loads the overrides, and ``log`` loads the bytes of the gate's audit log, or None if there is no log.
+    ``decide`` makes the same decision as ``gate check``. ``forms`` reports which scenarios a branch has. ``decisions`` loads
+    the decisions stored in the history, oldest first.
     """
 
     overrides: Callable[[], Overrides] = Overrides
@@ -149,9 +149,9 @@ class DataSources:
 
     @contextmanager
     def opened(self, invocation: str, *, wanted: bool = True) -> Iterator[tuple[Results | None, str]]:
-        """Open an invocation's evidence, and yield its results, or None with the reason why they are unavailable.
+        """Unpack an invocation's evidence archive, and yield its results, or None with the reason why they are unavailable.
 
-        If ``wanted`` is false, the evidence is not opened.
+        If ``wanted`` is false, the archive is not opened.
         """
         if not wanted:
             yield None, "this export includes charts only for its newest runs"
@@ -176,20 +176,23 @@ class DataSources:
         return max((one.fresh for one in requirements), key=lambda one: one.ns, default=DEFAULT_MAX_AGE)
 
     def nights(self, invocations: Sequence[PastInvocation], *, until: int | None = None) -> tuple[NightColumn, ...]:
-        """Group invocations (newest first) into nightly columns, with gaps for missed runs up to ``until`` or now."""
+        """Group invocations (newest first) into one table column per nightly run.
+
+        Scheduled runs that did not take place, up to ``until`` or now, get empty columns.
+        """
         policy = self.settings.policy
         now = self.clock.wall_ns() if until is None else until
         return build_night_columns(invocations, nightly=policy.nightly if policy else None, now=now)
 
     def release_key(self, invocations: Sequence[PastInvocation]) -> str:
-        """Return the subject key that identifies releases, preferring the key that the policy sets."""
+        """Return the name of the build label that identifies releases, such as ``version``, preferring the policy's choice."""
         policy = self.settings.policy
         return find_release_key(
             invocations, preferred=policy.regression.baseline.releases_by if policy and policy.regression else ""
         )
 
     def environments(self) -> tuple[EnvironmentClassState, ...]:
-        """Return the state in which runs left each environment class."""
+        """Return, for each class of test environment, whether the latest runs left it clean, dirty or in an unknown state."""
         recorded = without_renames(self.reader)
         newest = recorded.newest(GRID_COLUMNS)
         clusters = find_unclean_clusters(recorded.invocations(since=newest[0].at - _CLUSTER_EXPIRY.ns)) if newest else {}

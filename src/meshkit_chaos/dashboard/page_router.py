@@ -96,11 +96,11 @@ class Site:
         return self._sources.page("problem.html.j2", here=here, title=title, **values)
 
     def every(self, *, max_charts: int | None = None) -> Iterator[tuple[str, str]]:
-        """Yield the path and HTML of every page. Overviews come last, so that an interrupted export has no dead links.
+        """Yield the path and HTML of every dashboard page, for a static export.
 
-        Runs that are imported in the meantime get their pages before the overviews that link to them. ``max_charts`` is the
-        number of newest runs that get charts from their evidence, or None for all. The pages of other runs show only data from
-        the index.
+        Overviews come last, so that an interrupted export has no dead links. Runs that are imported in the meantime get their
+        pages before the overviews that link to them. ``max_charts`` is the number of newest runs that get charts from their
+        evidence, or None for all. The pages of other runs show only data from the index.
         """
         reader, written = self._sources.reader, set[str]()
         yield from self._render_invocations(written, max_charts=max_charts)

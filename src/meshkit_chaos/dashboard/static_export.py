@@ -137,7 +137,7 @@ def _reject_foreign_directory(folder: Path) -> None:
 
 
 def _remove_stale_files(folder: Path, written: set[Path]) -> None:
-    """Delete the pages, badges and evidence bundles that this export did not write."""
+    """Delete the pages, badges and evidence archives of an earlier export that this export did not write."""
     bundles = (file for file in folder.rglob("*.tar.gz") if folder / "evidence" in file.parents)
     for old in [*folder.rglob("*.html"), *folder.rglob("*.svg"), *bundles]:
         if old not in written:

@@ -66,7 +66,7 @@ _GATED_NIGHTS: Final = 30
 
 
 class _SilentListener:
-    """A campaign listener that ignores all events, because individual simulated runs are not worth reporting."""
+    """A listener for the progress of scenario runs that ignores all events, because simulated runs need no output."""
 
     def on_run_started(self, scenario: Scenario, number: int) -> None: ...
     def on_verdict(self, verdict: Verdict) -> None: ...
@@ -74,10 +74,10 @@ class _SilentListener:
 
 
 def generate_history(folder: Path, *, count: int, day: int | None) -> None:
-    """Generate the demo history of the newest ``count`` nights in ``folder``, and log the progress.
+    """Generate a demo history of simulated nightly runs for the last ``count`` days in ``folder``, and log the progress.
 
-    ``day`` is any time on the day of the newest night, in wall-clock nanoseconds. If it is None, the newest night is the last
-    one that has ended.
+    ``day`` is any time on the day of the newest nightly run, in wall-clock nanoseconds. If it is None, the newest nightly run
+    is the last one that has ended.
     """
     with importlib.resources.as_file(importlib.resources.files("meshkit_chaos") / "demo" / "history") as bundled:
         for file in bundled.iterdir():
@@ -97,8 +97,9 @@ class _Calendar:
     """The start times of the simulated nightly runs, in wall-clock nanoseconds."""
 
     def __init__(self, count: int, day: int | None) -> None:
-        """Schedule ``count`` nights that end on ``day`` (wall-clock nanoseconds), or by default with the last
-        completed night.
+        """Schedule ``count`` days of simulated nightly runs, ending on ``day`` (wall-clock nanoseconds).
+
+        By default, the schedule ends with the last nightly run that would have finished by now.
         """
         self.now = SystemClock().wall_ns() if day is None else (day // _DAY + 1) * _DAY - 1
         self.first = NIGHT_COUNT - count
@@ -107,7 +108,7 @@ class _Calendar:
             self._newest -= _DAY
 
     def scheduled_time(self, number: int) -> int:
-        """Return the scheduled start of the night with this number, in wall-clock nanoseconds."""
+        """Return the scheduled start of the simulated nightly run with this number, in wall-clock nanoseconds."""
         return self._newest - (NIGHT_COUNT - 1 - number) * _DAY
 
     def start_time(self, night: Night) -> int:
@@ -134,7 +135,7 @@ def _simulate_all_nights(scenario_file: Path, out: Path, calendar: _Calendar) ->
 
 
 def _simulate_night(scenario_file: Path, out: Path, night: Night, start_ns: int) -> None:
-    """Run all scenarios of one simulated night and write the results to ``out``. This runs in a worker process."""
+    """Run all scenarios of one simulated nightly run in a worker process, and write the results to ``out``."""
     scenarios, description, _ = load_scenarios_and_environment(scenario_file, None)
     mesh = simulated_description(description)
     clock = ManualClock(wall_ns=start_ns)
@@ -160,7 +161,11 @@ def _simulate_night(scenario_file: Path, out: Path, night: Night, start_ns: int)
 
 
 def _simulate_run(plan: Plan, run: RunOf, night: Night, wall_clock: ManualClock) -> None:
-    """Execute one run in virtual time, starting at the time of ``wall_clock``, and advance that clock by its duration."""
+    """Execute one run of the demo history in virtual time, and advance ``wall_clock`` by its duration.
+
+    The run starts at the current time of ``wall_clock``. ``night`` is the nightly run that it belongs to, and determines how
+    the simulated system behaves.
+    """
     loop = VirtualTimeLoop()
     clock = VirtualClock(loop, wall_ns=wall_clock.wall_ns())
     behaviour = build_world(night, plan.scenario.id, run.repeat)
@@ -197,7 +202,10 @@ async def _run_and_close(order: RunRequest, mesh: ScriptedEnvironment, clock: Vi
 
 
 def _replay_nights(folder: Path, results: Path, calendar: _Calendar) -> None:
-    """Import the nights into the history in order, with the notifications and gate decisions that each would have caused."""
+    """Import the results of the simulated nightly runs into the demo history, oldest first.
+
+    Each import is followed by the notifications and release gate decisions that the nightly run would have caused.
+    """
     from meshkit_chaos.history.project_history import open_history  # noqa: PLC0415  # start-up time
 
     clock = ManualClock(wall_ns=calendar.scheduled_time(calendar.first) - _HOUR)
@@ -222,7 +230,10 @@ def _replay_nights(folder: Path, results: Path, calendar: _Calendar) -> None:
 
 
 def _advance_clock(clock: ManualClock, at: int) -> None:
-    """Advance the clock to the wall-clock time ``at``, unless a slow delivery has already moved it further."""
+    """Advance a simulated clock to the wall-clock time ``wall_ns``, unless it is already past that time.
+
+    A slow notification delivery may have moved the clock further.
+    """
     clock.advance_to(clock.monotonic_ns() + max(0, at - clock.wall_ns()))
 
 
@@ -239,7 +250,7 @@ class _PostRunPipeline:
         self._log = GateLog(log)
 
     def after(self, night: Night, results: Path) -> None:
-        """Import a night's results, check the gate if the night is recent, and deliver the notifications."""
+        """Import a simulated nightly run's results, check the release gate if the run is recent, and send notifications."""
         self._notifier.import_results(results)
         if night.number >= NIGHT_COUNT - _GATED_NIGHTS:
             self._run_gate(night)
@@ -259,14 +270,20 @@ class _PostRunPipeline:
         self._notifier.deliver(rejected=number == REJECTION_NIGHT)
 
     def override_and_recheck(self, night: Night) -> None:
-        """Commit an override for the night's failure, check the gate again an hour later, and deliver the notifications."""
+        """Commit a gate override for a simulated nightly run's failure, and check the release gate again an hour later.
+
+        The resulting notifications are then delivered.
+        """
         self._repository.commit_override(at=self._clock.wall_ns())
         _advance_clock(self._clock, self._clock.wall_ns() + _HOUR)
         self._run_gate(night)
         self._notifier.deliver()
 
     def _run_gate(self, night: Night) -> None:
-        """Check the gate for the night's build, log the decision, and queue notifications about it and about overrides."""
+        """Check the release gate for the build of a simulated nightly run, and log the decision.
+
+        Notifications about the decision and about overrides are queued.
+        """
         from meshkit_chaos.notify.gate_decisions import decide_gate, decide_overrides  # noqa: PLC0415  # start-up time
 
         overrides, routing = self._repository.load_overrides(), self._notifier.routing
@@ -280,7 +297,7 @@ class _PostRunPipeline:
         )
 
     def _evaluate_gate(self, night: Night) -> Decision:
-        """Return the gate's decision for the night's build at the current simulated time."""
+        """Return the release gate's decision on the build of a simulated nightly run, at the current simulated time."""
         from meshkit_chaos.gate.decision_steps import evaluate_gate  # noqa: PLC0415  # start-up time
         from meshkit_chaos.gate.release_candidate import Subject  # noqa: PLC0415  # start-up time
 

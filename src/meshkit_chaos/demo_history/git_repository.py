@@ -63,7 +63,10 @@ class DemoRepository:
         return read_overrides_at(self._folder / OVERRIDES, BRANCH) if exists else Overrides()
 
     def commit_override(self, *, at: int) -> None:
-        """Commit an override, dated ``at`` (wall-clock nanoseconds), that accepts the slower rebalancing of one build."""
+        """Commit the demo's release gate override, which accepts the slower rebalancing of one build.
+
+        ``at`` is the date of the commit, in wall-clock nanoseconds.
+        """
         text = _OVERRIDE_TEMPLATE.format(
             commit=fake_commit_hash(OVERRIDE_NIGHT), created=format_iso(at)[:10], expires=format_iso(at + 14 * _DAY)[:10]
         )

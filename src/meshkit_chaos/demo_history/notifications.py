@@ -126,7 +126,7 @@ class DemoNotifier:
         self._senders: dict[str, Sender] = {one.id: one.open(context) for one in self.routing.channels}
 
     def now(self, _: object = None) -> int:
-        """Return the simulated wall-clock time in nanoseconds."""
+        """Return the simulated wall-clock time in nanoseconds. The argument only exists to fit a callback's signature."""
         return self._clock.wall_ns()
 
     def import_results(self, results: Path) -> None:
@@ -152,9 +152,9 @@ class DemoNotifier:
             decide_and_enqueue(connection, decide, area=MAIN_AREA, now=self.now)
 
     def deliver(self, *, outage: bool = False, rejected: bool = False) -> None:
-        """Send the pending messages. A message that is not delivered within an hour waits for the next night.
+        """Send the demo's pending notifications. One that is not delivered within an hour waits for the next nightly run.
 
-        ``outage`` and ``rejected`` make the receivers simulate an outage or a rejection.
+        ``outage`` and ``rejected`` make the webhook receivers simulate an outage or a rejection.
         """
         from meshkit_chaos.notify.outbox import Outbox  # noqa: PLC0415  # start-up time
         from meshkit_chaos.notify.outbox_workers import ChannelWorker, RecordingObserver, WorkerOptions  # noqa: PLC0415  # start-up time
@@ -168,7 +168,7 @@ class DemoNotifier:
             raise bug
 
     def _drain_channel(self, courier: ChannelWorker) -> None:
-        """Deliver one channel's messages, advancing the simulated clock until none remain or the retry period ends."""
+        """Deliver one channel's notifications, advancing the simulated clock until none remain or the retry period ends."""
         from meshkit_chaos.notify.outbox_claims import Wait  # noqa: PLC0415  # start-up time
 
         deadline = self._clock.wall_ns() + _RETRY_PERIOD_NS
@@ -180,7 +180,7 @@ class DemoNotifier:
 
 
 def _load_routes(routes: Path) -> Routing:
-    """Load the demo's bundled routes file."""
+    """Load the notification routing rules from the demo's routes file."""
     from meshkit_chaos.notify.routes_loader import load_routing  # noqa: PLC0415  # start-up time
 
     value = load_routing(routes.read_bytes(), path=routes.name).value

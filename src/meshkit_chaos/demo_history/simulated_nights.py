@@ -59,9 +59,9 @@ _SERIES: Final = tuple(
 
 
 class Night(Struct, frozen=True, kw_only=True):
-    """One simulated nightly run of one branch.
+    """One simulated nightly run of one branch, in the demo history.
 
-    ``number`` counts from 0 for the oldest night. ``build`` is the number of the night whose main-branch code is tested.
+    ``number`` counts the days from 0 for the oldest. ``build`` is the number of the day whose main-branch code is tested.
     """
 
     number: int
@@ -82,7 +82,7 @@ class Night(Struct, frozen=True, kw_only=True):
 
 
 def list_nights(count: int = NIGHT_COUNT) -> tuple[Night, ...]:
-    """Return the nightly runs that took place in the last ``count`` nights, oldest first."""
+    """Return the demo's simulated nightly runs of the last ``count`` days, oldest first."""
     first = NIGHT_COUNT - count
     ran = [
         night for number in range(first, NIGHT_COUNT) if number not in MISSING_NIGHTS for night in _build_nightly_runs(number)
@@ -91,7 +91,7 @@ def list_nights(count: int = NIGHT_COUNT) -> tuple[Night, ...]:
 
 
 def _build_nightly_runs(number: int) -> tuple[Night, ...]:
-    """Return the runs of the night with this number: one for main, and on some nights one for the release branch."""
+    """Return the simulated nightly runs of the day with this number: main, and on some days the release branch."""
     version = "1.0" if number < VERSION_1_1_NIGHT else "1.1" if number < VERSION_1_2_NIGHT else "1.2"
     main = Night(number=number, build=number, version=version, commit=fake_commit_hash(number))
     if number not in RELEASE_NIGHTS:
@@ -101,7 +101,7 @@ def _build_nightly_runs(number: int) -> tuple[Night, ...]:
 
 
 def fake_commit_hash(number: int, branch: str = "main") -> str:
-    """Return the deterministic, made-up hash of a branch's newest commit on the night with this number."""
+    """Return a deterministic, made-up commit hash for a branch in the simulated nightly run with this number."""
     label = f"night {number}" if branch == "main" else f"night {number} of {branch}"
     return hashlib.sha1(label.encode(), usedforsecurity=False).hexdigest()
 

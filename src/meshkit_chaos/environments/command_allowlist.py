@@ -39,15 +39,16 @@ class CommandUse:
 
 
 def build_allowlist(uses: Iterable[CommandUse]) -> Allowlist:
+    """Return the argument lists of the given commands, as the set of commands that are allowed to run."""
     return frozenset(use.argv for use in uses)
 
 
 def environment_commands(
     description: EnvironmentDescription, *, used_by: Iterable[Scenario] | None = None
 ) -> tuple[CommandUse, ...]:
-    """Return the commands that an environment would run, apart from its members.
+    """Return the commands that an environment would run, apart from those that start its members.
 
-    If ``used_by`` is given, named levers are included only if one of these scenarios uses them.
+    If ``used_by`` is given, user-defined actions (named levers) are included only if one of these scenarios uses them.
     """
     if used_by is not None:
         steps = [step for scenario in used_by for step in fault_steps(scenario.steps)]
@@ -87,7 +88,10 @@ def _iter_environment_commands(description: EnvironmentDescription) -> Iterator[
 
 
 def _named_lever_commands(description: EnvironmentDescription, prefix: str) -> Iterator[CommandUse]:
-    """Yield the do, undo and check commands of the named levers. ``prefix`` starts each location."""
+    """Yield the do, undo and check commands of an environment's user-defined actions.
+
+    ``prefix`` starts the text that describes where each command is defined.
+    """
     for name, named in description.named_levers.items():
         yield CommandUse(f"{prefix}, action {name}, do", named.do)
         if named.undo:
@@ -96,7 +100,10 @@ def _named_lever_commands(description: EnvironmentDescription, prefix: str) -> I
 
 
 def _drain_commands(prefix: str, drain: DrainSettings | None) -> Iterator[CommandUse]:
-    """Yield the commands of the drain checks. ``prefix`` starts each location."""
+    """Yield the commands that drain a member before a graceful stop and check that it is drained.
+
+    ``prefix`` starts the text that describes where each command is defined.
+    """
     for check in (drain.check, drain.until) if drain is not None else ():
         if check is not None:
             yield from _commands_of_check(f"{prefix}, drain", check)
@@ -117,7 +124,7 @@ def _iter_scenario_commands(scenario: Scenario) -> Iterator[CommandUse]:
 
 
 def _commands_of_check(where: str, check: Check) -> Iterator[CommandUse]:
-    """Yield the command of a command check, and nothing for other checks."""
+    """Yield the command that a check runs, labelled with its location ``where``. HTTP and TCP checks yield nothing."""
     if isinstance(check, CommandCheck):
         yield CommandUse(where, check.argv)
 

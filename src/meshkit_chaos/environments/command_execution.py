@@ -50,10 +50,10 @@ os.execv(program, sys.argv[5:])
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Ledger:
-    """The place where running commands are recorded for crash recovery, below an environment's ``folder``.
+    """The directory in which the pids of running commands are recorded, so that crash recovery can kill them.
 
-    If ``required`` is true, a command is not run unless it can be recorded. It is false for commands that revert something,
-    because reverting matters more than the record.
+    The records are below an environment's ``folder``. If ``required`` is true, a command is not run unless it can be recorded.
+    It is false for commands that revert something, because reverting matters more than the record.
     """
 
     folder: Path
@@ -87,7 +87,7 @@ async def run_command(
     On cancellation, the command's last output is added to the exception as a note.
 
     ``what`` names the command in messages. ``folder`` is the working directory and the base of relative program paths.
-    ``reach`` is the network location in which the command runs.
+    ``ledger`` is where the pid is recorded for crash recovery. ``reach`` is the network location in which the command runs.
     """
     program = _require_program(argv[0], what=what, path=env.get("PATH", os.defpath), folder=folder)
     start = (program, *argv[1:]) if ledger is None else _wrap_in_launcher(program, argv, ledger, what=what)
@@ -186,14 +186,14 @@ def _open_temporary_file() -> IO[bytes]:
 
 
 def _ledger_directory(folder: Path) -> Path:
-    """Return the directory in which the commands of this boot are recorded. Pids of other boots are meaningless."""
+    """Return the directory that records the pids of commands started since the last boot. Older pids are meaningless."""
     return folder / f"commands-{boot_id()}"
 
 
 def _wrap_in_launcher(program: str, argv: tuple[str, ...], ledger: Ledger, *, what: str) -> tuple[str, ...]:
-    """Return an argument list that records the process in the ledger and then execs the command.
+    """Return an argument list that records its own pid on disk for crash recovery, and then execs the command.
 
-    Raises EnvironmentProblem if the record is required and its directory cannot be created.
+    Raises EnvironmentProblem if ``ledger`` requires the record and its directory cannot be created.
     """
     directory = _ledger_directory(ledger.folder)
     try:
@@ -210,6 +210,7 @@ def _wrap_in_launcher(program: str, argv: tuple[str, ...], ledger: Ledger, *, wh
 
 
 def _remove_ledger_entry(folder: Path, pid: int) -> None:
+    """Delete the crash recovery record of the finished command with this pid."""
     for entry in _ledger_directory(folder).glob(f"{pid}-*"):
         entry.unlink(missing_ok=True)
 

@@ -44,9 +44,10 @@ class CommandRunner:
     async def run_for_member(
         self, argv: tuple[str, ...], *, what: str, spec: MemberSpec, marker: str, within: Duration, ledger: Ledger
     ) -> CommandResult:
-        """Run a command for one member, with this process's environment variables and the environment's marker.
+        """Run a user-configured command for one member, with this process's environment variables plus ``marker``.
 
-        The marker ensures that teardown kills the command along with the members if nothing else can stop it.
+        ``marker`` is the unique id that tags all processes of the test environment. It ensures that teardown kills the command
+        along with the members if nothing else can stop it.
         """
         env = {**os.environ, MARKER_VARIABLE: marker}
         return await self.run(argv, what=what, values=spec.values, env=env, within=within, ledger=ledger)

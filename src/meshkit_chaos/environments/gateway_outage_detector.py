@@ -19,9 +19,9 @@ _PING_TIMEOUT: Final = Duration(2 * 10**9)
 
 
 async def watch_gateway(environment: Environment, report: Callable[[ProblemNoted], object]) -> None:
-    """Ping the environment's gateway until its first outage, and pass that outage to ``report``.
+    """Ping the server through which members are reached, such as the Docker Engine, and ``report`` its first outage.
 
-    One outage counts for the rest of the run.
+    The function then returns, because one outage counts for the rest of the run.
     """
     if not isinstance(environment, BehindGateway):
         return

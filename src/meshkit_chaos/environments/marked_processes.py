@@ -96,9 +96,10 @@ def parent_pid(pid: int) -> int:
 
 
 def find_marked(marker: str) -> tuple[MarkedProcess, ...]:
-    """Return every live process that has the environment's marker and that this user may inspect, oldest first.
+    """Return every live process that is tagged with ``marker``, the unique id of a test environment, oldest first.
 
-    A run calls this several times a second, so processes that have long been seen without the marker are not read again.
+    Only processes that this user may inspect are found. A run calls this several times a second, so processes that have long
+    been seen without the marker are not read again.
     """
     wanted, folder = f"{MARKER_VARIABLE}={marker}".encode(), f"{DATA_PREFIX}{marker}"
     unmarked, now = _unmarked_cache(marker), SystemClock().monotonic_ns()
@@ -133,9 +134,9 @@ def find_marked(marker: str) -> tuple[MarkedProcess, ...]:
 
 @lru_cache(maxsize=16)
 def _unmarked_cache(marker: str) -> dict[tuple[str, int], tuple[int, int]]:
-    """Return the cache of when each process was first and last seen without this marker, by pid and inode.
+    """Return the cache of processes that do not belong to the environment with the id ``marker``, by pid and inode.
 
-    The caller keeps the cache up to date.
+    It holds when each process was first and last seen without that id. The caller keeps the cache up to date.
     """
     del marker
     return {}
@@ -160,11 +161,11 @@ def log_name(member: str) -> str:
 
 
 def find_hidden(members: Mapping[str, tuple[str, ...]], *, data: str, children: Mapping[int, str]) -> tuple[MarkedProcess, ...]:
-    """Return the members' running processes whose marker cannot be read.
+    """Return the members' running processes that a scan misses, because their identifying variables cannot be read.
 
-    These are setuid or non-dumpable processes, and children of this process that overwrite their environment. ``members`` maps
-    each name to its start arguments, ``data`` is the environment's own data directory, and ``children`` maps the pids of our
-    children to member names.
+    These are setuid or non-dumpable processes, and children of this process that overwrite their environment variables.
+    ``members`` maps each name to its start arguments, ``data`` is the environment's own data directory, and ``children`` maps
+    the pids of our children to member names.
 
     A process that is not our child is identified by its arguments, which every user may read, together with its real user or a
     reference to ``data``.
@@ -192,7 +193,11 @@ def _is_environ_forbidden(pid: int) -> bool:
 
 
 def _hides_its_marker(pid: int, data: str) -> bool:
-    """Return whether a child's environment is unreadable, or has lost the marker and its log does not identify it."""
+    """Return whether a child process can no longer be recognised as a member of the test environment.
+
+    That is so if its environment variables are unreadable, or if it has overwritten the variable that tags it (the marker) and
+    its output does not go to a member's log in the data directory ``data``.
+    """
     try:
         variables = (_PROC / str(pid) / "environ").read_bytes()  # empty just after exec: then nothing is hidden yet
     except PermissionError:
@@ -258,9 +263,10 @@ def signal_process(process: MarkedProcess, signum: signal.Signals) -> bool:
 
 
 def kill_all(marker: str, *, within_s: float) -> tuple[MarkedProcess, ...]:
-    """SIGKILL every process with the marker until two scans in a row find none, and return the survivors.
+    """SIGKILL every process that is tagged with ``marker``, a test environment's unique id, and return the survivors.
 
-    Two scans are needed because a process that is between fork and exec during the first does not have the marker yet.
+    This repeats until two scans in a row find none, because a process that is between fork and exec during the first scan does
+    not have the marker yet.
     """
     empty_scans = 0
     left: tuple[MarkedProcess, ...] = ()

@@ -89,10 +89,10 @@ async def run_check(
     marker: str = "",
     reach: NetworkLocation = HOST_LOCATION,
 ) -> CheckResult:
-    """Run a check whose templates are filled in. It fails if the member does not respond within ``timeout``.
+    """Run an HTTP, TCP or command check whose placeholders are filled in. It fails after ``timeout``.
 
-    A command gets ``marker`` in its environment, if one is given. ``reach`` is the network location from which TCP connections
-    are opened and commands are run; ``client`` is already bound to that location.
+    A command is tagged with ``marker``, the test environment's unique id, if one is given. ``reach`` is the network location
+    from which TCP connections are opened and commands are run; ``client`` is already bound to that location.
     """
     received = bytearray()
     try:
@@ -131,7 +131,10 @@ async def _run_http_check(check: HttpCheck, client: httpx2.AsyncClient) -> Check
 
 
 def _body_limit(check: HttpCheck, response: httpx2.Response) -> float:
-    """Return the number of body bytes after which the check has failed, whatever follows."""
+    """Return how many bytes of an HTTP response's body a check may read before it is certain to fail.
+
+    This is 0 for an unexpected status, and infinite if the check does not inspect the body.
+    """
     if response.status_code not in check.status:
         return 0
     return math.inf if check.path is None else _MAX_RESPONSE_BYTES

@@ -42,7 +42,7 @@ class HostLocation:
 
 
 class MemberLocation:
-    """The inside of a member's network namespace, where faults on its links have no effect."""
+    """A connection origin inside a member's own network namespace, which network faults on the member do not affect."""
 
     def __init__(self, lab: IsolatedNetwork, member: str) -> None:
         self._lab = lab
@@ -56,7 +56,7 @@ class MemberLocation:
 
 
 class ClientLocation:
-    """The network namespace of a client, from which traffic passes through the client's links."""
+    """A connection origin in a client program's network namespace, so network faults between it and members apply."""
 
     def __init__(self, lab: IsolatedNetwork, client: str) -> None:
         self._lab = lab

@@ -1,6 +1,6 @@
 """The interface that every environment implements, and its optional extensions.
 
-All operations are asynchronous and bounded in time, and every lever call is idempotent.
+All operations are asynchronous and bounded in time, and every action (lever call) is idempotent.
 """
 
 from __future__ import annotations
@@ -45,15 +45,18 @@ class Environment(Protocol):
         ...
 
     async def pull(self, call: LeverCall) -> None:
-        """Run one lever action on a member and return once it is complete. Raises EnvironmentProblem."""
+        """Run one action, such as kill, pause or start, on a member, and return once it is complete.
+
+        Raises EnvironmentProblem.
+        """
         ...
 
     async def observe(self) -> dict[str, MemberState]:
-        """Return the actual state of every member, by inspecting it instead of relying on earlier lever calls."""
+        """Return the actual state of every member, by inspecting it instead of assuming that earlier actions worked."""
         ...
 
     async def holders(self, role: str) -> frozenset[str]:
-        """Return the members that currently have a role. A member that does not respond has no role."""
+        """Return the members that currently have a role, such as leader. A member that does not respond has no role."""
         ...
 
     async def check(self, member: str, check: Check, timeout: Duration) -> CheckResult:  # noqa: ASYNC109  # part of the check
@@ -69,7 +72,7 @@ class Environment(Protocol):
         ...
 
     async def teardown(self) -> tuple[str, ...]:
-        """Stop and remove everything that has the marker, and return a description of each leftover."""
+        """Stop and remove every process and resource of this environment, and describe each one that remains."""
         ...
 
     async def close(self) -> None:
@@ -104,10 +107,16 @@ def asked_from(environment: Environment, client: str) -> Callable[[str, Check, D
 
 @runtime_checkable
 class RemembersDoubt(Protocol):
-    """An environment whose lever calls may still take effect after they were abandoned, like commands to a daemon."""
+    """An environment that can be notified of actions, such as a kill, whose outcome is unknown.
+
+    Such an action may still take effect after its caller gave up on it, like a command that was sent to a daemon.
+    """
 
     def doubt(self, members: Collection[str]) -> None:
-        """Mark the last action on these members as unconfirmed, so that the next undo runs whatever state they are in."""
+        """Flag the last action on these members, such as a kill, as having an unknown outcome.
+
+        The next undo action, such as start or resume, then runs whatever state the members appear to be in.
+        """
         ...
 
 
@@ -116,13 +125,19 @@ class SeesStarts(Protocol):
     """An environment that observes when members begin to run as it starts them, so that callers need not poll."""
 
     def running_since(self, member: str) -> int | None:
-        """Return when a member started by a lever was first seen running, ready or not, in monotonic ns, or None."""
+        """Return when a member that a start action launched was first seen running, in monotonic ns, or None.
+
+        The member need not have been ready.
+        """
         ...
 
 
 @runtime_checkable
 class BoundsStarts(Protocol):
-    """A ``SeesStarts`` that also knows the earliest time at which a member can have started."""
+    """An environment that knows the earliest time at which a restarted member can have begun to run.
+
+    It extends ``SeesStarts``, which gives the latest such time.
+    """
 
     def started_after(self, member: str) -> int | None:
         """Return the earliest time at which a member can have started, in monotonic ns, or None if unknown."""
@@ -131,10 +146,10 @@ class BoundsStarts(Protocol):
 
 @runtime_checkable
 class PullsTogether(Protocol):
-    """An environment that takes all lever calls of an injection at once, because each is slow or needs a duration."""
+    """An environment that runs all actions of a fault injection as a batch, as each is slow or needs a duration."""
 
     async def pull_together(self, calls: tuple[LeverCall, ...], *, lasting: Duration) -> None:
-        """Run lever calls as one batch, keeping the order of the calls on each member.
+        """Run the actions of one fault injection, such as kill and start, as a batch, in order for each member.
 
         ``lasting`` is the longest time for which the fault is needed once it is active.
         """
@@ -143,7 +158,7 @@ class PullsTogether(Protocol):
 
 @runtime_checkable
 class MustBeClaimed(Protocol):
-    """A persistent environment that runs on other machines may also use, and that provides its own lock."""
+    """A persistent environment that a run must lock before using it, because runs on other machines may also use it."""
 
     async def claim(self, plan: Plan) -> None:
         """Lock the environment until ``close`` is called.
@@ -155,13 +170,13 @@ class MustBeClaimed(Protocol):
 
 @runtime_checkable
 class BehindGateway(Protocol):
-    """An environment whose members are reached through a server named ``gateway``.
+    """An environment whose members are reached through one server, such as the Docker Engine or Kubernetes API server.
 
-    While the gateway is down, the members appear to be down too.
+    ``gateway`` is that server's name. While it is down, the members appear to be down too.
     """
 
     gateway: str
 
     async def ping_gateway(self) -> None:
-        """Check that the gateway responds. Raises EnvironmentProblem if it does not."""
+        """Check that the server through which members are reached responds. Raises EnvironmentProblem if it does not."""
         ...

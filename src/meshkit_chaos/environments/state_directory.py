@@ -92,7 +92,7 @@ class EnvironmentState(Struct, frozen=True, kw_only=True):
 
 
 class Quarantine(Struct, frozen=True, kw_only=True):
-    """The reason why an environment must not be used until ``recover`` has run.
+    """The reason why an environment was left unrestored (dirty), and must not be used until ``recover`` has run.
 
     ``run`` is the directory, at the time, of the run that left the environment dirty. ``id`` is that run's ULID, which
     identifies it even if it was moved.
@@ -144,7 +144,7 @@ def load_state(folder: Path) -> EnvironmentState | None:
 
 
 def load_owned_state(folder: Path) -> EnvironmentState | None:
-    """Load an environment's state, and check that it names this user as its owner and has a valid marker.
+    """Load an environment's saved state, and check that this user owns it and that its unique id is well formed.
 
     Returns None if nothing was deployed. Raises EnvironmentProblem.
     """
@@ -223,9 +223,9 @@ def hold_lease(folder: Path, *, holder: str) -> Iterator[None]:
 
 
 def is_held(folder: Path, *, by: str) -> bool:
-    """Return whether a run or its watchdog holds the environment's lease.
+    """Return whether a run or its watchdog currently holds the lock on the environment whose state is in ``folder``.
 
-    An open run whose lease is free has crashed. ``by`` names the caller, which takes the lease briefly to test it.
+    An unfinished run whose lock is free has crashed. ``by`` names the caller, which takes the lock briefly to test it.
     """
     try:
         with hold_lease(folder, holder=by):
@@ -241,12 +241,16 @@ def save_quarantine(folder: Path, reason: Quarantine) -> None:
 
 
 def load_quarantine(folder: Path) -> Quarantine | None:
-    """Return why an environment is dirty, or None if it is clean. An unreadable quarantine file counts as dirty."""
+    """Return why an environment was left unrestored (dirty) by a run, or None if it is clean.
+
+    An unreadable quarantine file counts as dirty.
+    """
     unreadable = Quarantine(run="", differences=(f"{folder / QUARANTINE} cannot be read",))
     return _load_marker_file(folder / QUARANTINE, Quarantine, fallback=lambda _: unreadable)
 
 
 def lift_quarantine(folder: Path) -> None:
+    """Mark an environment as clean again, so that runs can use it."""
     (folder / QUARANTINE).unlink(missing_ok=True)
 
 
@@ -278,7 +282,7 @@ def clear_open_run(folder: Path) -> None:
 
 
 def _load_marker_file(path: Path, kind: type[T], *, fallback: Callable[[str], T]) -> T | None:
-    """Decode a JSON file whose presence marks a state, or return None if it does not exist.
+    """Decode a JSON file whose presence signals a state, such as a dirty environment. None if it does not exist.
 
     A file that cannot be decoded still counts: ``fallback`` builds the result from its text.
     """

@@ -41,7 +41,7 @@ def memfd_create(name: str) -> int:
 
 
 def die_with_parent(parent: int, number: signal.Signals = signal.SIGKILL) -> None:
-    """Have this process get the signal as soon as its parent ends, or now if that has happened already."""
+    """Make the kernel signal this process when its ``parent`` process exits, or signal it now if that has happened."""
     _call_libc("prctl", _PR_SET_PDEATHSIG, int(number), 0, 0, 0)
     if os.getppid() != parent:
         os.kill(os.getpid(), number)

@@ -52,7 +52,10 @@ def environment_values(description: EnvironmentDescription, overrides: Mapping[s
 
 
 def joined_values(description: EnvironmentDescription, values: Mapping[str, Mapping[str, str]]) -> dict[str, str]:
-    """Return the ``joined.*`` template values, each of which joins one rendered item per member."""
+    """Return the values of the ``${joined.NAME}`` placeholders, such as a comma-separated list of peer addresses.
+
+    Each is a text that is filled in once per member, from ``values``, and joined with a separator.
+    """
     return {
         f"joined.{name}": text.separator.join(
             render(text.item, values[member]) for member in text.of or [member.name for member in description.members]

@@ -62,6 +62,7 @@ class VirtualTimeLoop(asyncio.SelectorEventLoop):
         return done
 
     def jump(self, seconds: float) -> None:
+        """Advance the loop's virtual time by this many seconds."""
         if seconds > 0:
             self._virtual_now += seconds
 

@@ -23,7 +23,11 @@ from meshkit_chaos.slo import Duration
 def run_calibration(
     target: TargetOptions, *, only: Outage | None, hold: Duration | None, out: Path | None, allow_outage: bool
 ) -> tuple[CalibrationResult, Path]:
-    """Cause each kind of outage, or ``only`` one kind, and return which indicators detected it and the runs' directory."""
+    """Take down all members on purpose, to check which indicators (SLIs) detect a total outage.
+
+    The members are frozen and killed, or ``only`` one of the two, for the duration ``hold``. Return the result, and the
+    directory in which the runs are recorded.
+    """
     with live_progress() as progress:
         run_target, scenarios = target.open(progress.build_observers())
         with closing(run_target):
@@ -50,7 +54,10 @@ def run_calibration(
 
 
 def _require_outage_consent(run_target: RunTarget, *, allow_outage: bool) -> None:
-    """Raise UsageError if calibration would take down an already running environment without ``--allow-outage``."""
+    """Raise UsageError if the environment was already running and ``--allow-outage`` was not given.
+
+    Calibration takes down all members at once, so it needs consent on an environment that it did not deploy.
+    """
     if isinstance(run_target, PersistentRunTarget) and not allow_outage:
         raise UsageError(
             f"calibrate would take down all {len(run_target.capabilities.members)} members of {run_target.description.name} "

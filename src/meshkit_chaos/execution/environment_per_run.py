@@ -54,7 +54,7 @@ _DEFAULT_SCRAPE_TIMEOUT = Duration(200 * 10**6)
 
 
 class RunTarget(Protocol):
-    """An environment in which a campaign can run. The campaign calls ``execute`` for each run."""
+    """An environment that is ready to execute scenario runs. ``execute`` is called once for each run."""
 
     @property
     def description(self) -> EnvironmentDescription: ...
@@ -69,7 +69,7 @@ class RunTarget(Protocol):
         ...
 
     def authorize_commands(self, scenarios: Sequence[Scenario], *, allow: bool) -> None:
-        """Authorise the commands of the environment and the scenarios.
+        """Permit the external commands that the environment file and the scenarios define to be executed.
 
         Raises CannotRun if there are any and ``allow`` is false.
         """
@@ -80,7 +80,7 @@ class RunTarget(Protocol):
         ...
 
     def close(self) -> None:
-        """Release everything that the target holds between runs."""
+        """Release the locks and other resources that are held on the environment between runs."""
         ...
 
 
@@ -92,14 +92,20 @@ class RunObservers:
     on_second_signal: Callable[[], None] = field(default=lambda: None)
 
     def run_in_process(self, work: Callable[[], None], run: RunOf) -> None:
-        """Call ``work`` in a child process to execute a run on real members, and pass its journal entries to the readers."""
+        """Call ``work`` in a child process to execute a run, and pass the run's journal entries to the observing callbacks.
+
+        This is used for runs on real members.
+        """
         run_in_process(
             work, run.folder, readers=self.readers, on_second_signal=self.on_second_signal, meanwhile=preload_report_template
         )
 
 
 def compute_environment_class(description: EnvironmentDescription) -> str:
-    """Return the class name plus a digest of the kind, member count and platform. Runs of one class are comparable."""
+    """Return the id of an environment's class, the group of environments whose results can be compared.
+
+    The id is the class name plus a digest of the environment's kind, member count and platform.
+    """
     facts = f"{description.kind}/{len(description.members)}/{platform_name()}"
     return f"{description.class_name}-{hashlib.sha256(facts.encode()).hexdigest()[:8]}"
 
@@ -149,7 +155,10 @@ def build_sampler(
 def build_run_order(
     plan: Plan, environment: Environment, clock: Clock, run: RunOf, **target_fields: Unpack[TargetOrderFields]
 ) -> RunRequest:
-    """Build the complete input for one run from the settings that all run targets share and the target's own fields."""
+    """Build the request that holds everything needed to execute one run, including its sampler and annotator.
+
+    ``target_fields`` are the fields that depend on how the environment is provided, such as whether the run deploys it.
+    """
     require_complete_plugin(environment, plan.environment.kind)
     annotator = build_grafana_annotator(plan.environment, environment, clock)
     machine = build_machine_monitor(environment, plan.environment)
@@ -169,7 +178,7 @@ def build_run_order(
 
 
 class TargetOrderFields(TypedDict):
-    """The fields of a run's input that differ between run targets."""
+    """The fields of a request to execute a run that depend on whether the environment is deployed or already up."""
 
     deployed: bool
     environment_id: str
@@ -181,7 +190,7 @@ class TargetOrderFields(TypedDict):
 
 
 class DeployedRunTarget:
-    """A run target that deploys a new environment for each run and removes it afterwards.
+    """An executor of scenario runs that deploys a new environment for each run and removes it afterwards.
 
     ``deploy_error`` is the reason why nothing can be deployed. Each run is then recorded with that reason and not started.
     """
@@ -207,7 +216,7 @@ class DeployedRunTarget:
         self.redactor = secrets.redactor
 
     def authorize_commands(self, scenarios: Sequence[Scenario], *, allow: bool) -> None:
-        """Authorise the commands of the environment and the scenarios.
+        """Permit the external commands that the environment file and the scenarios define to be executed.
 
         Raises CannotRun if there are any and ``allow`` is false.
         """
@@ -253,7 +262,7 @@ class DeployedRunTarget:
 def _build_environment_request(
     description: EnvironmentDescription, run: RunOf, *, variables: dict[str, str], allowed_commands: Allowlist
 ) -> EnvironmentRequest:
-    """Return the request for an environment that exists only for one run."""
+    """Return the parameters for creating a temporary environment that exists only for one run."""
     return EnvironmentRequest(
         description=description,
         folder=run.folder / "environment",
@@ -273,7 +282,7 @@ async def run_and_close(order: RunRequest, clock: Clock) -> None:
 
 
 class SimulatedRunTarget:
-    """A run target that simulates the environment in virtual time, inside this process."""
+    """An executor of scenario runs that simulates the environment in virtual time, inside this process."""
 
     def __init__(self, description: EnvironmentDescription, variables: dict[str, str], observers: RunObservers) -> None:
         self.description = with_variables(description, variables)
@@ -312,9 +321,9 @@ class SimulatedRunTarget:
 
 
 def grant_commands(uses: tuple[CommandUse, ...], *, allow: bool) -> Allowlist:
-    """Return permission to run exactly these commands.
+    """Return an allowlist that permits exactly these external commands from the user's YAML files to be executed.
 
-    Raises CannotRun, listing them, if there are any and ``allow`` is false.
+    Raises CannotRun, listing the commands, if there are any and ``allow`` is false.
     """
     if not allow:
         reject_commands(uses)

@@ -20,9 +20,9 @@ from meshkit_chaos.faults import MemberState
 class EnvironmentStatus:
     """The status of a persistent environment, as ``env status`` shows it.
 
-    ``members`` describes the state of each member, and ``unobserved`` names the members whose state is unknown. ``addresses``
-    holds each member's addresses by port name. ``dirty`` lists what is wrong with the environment. If ``found_by_run`` is set,
-    that list describes how a run left the environment, and may be outdated.
+    ``members`` describes the state of each member, and ``unseen`` names the members whose state is unknown. ``addresses`` holds
+    each member's addresses by port name. ``dirty`` lists what is wrong with the environment. If ``found_by_run`` is set, that
+    list describes how a run left the environment, and may be outdated.
     """
 
     id: str

@@ -35,8 +35,9 @@ from meshkit_chaos.slo import Duration
 def search_worst_offset(
     target: TargetOptions, name: str, search: WorstOffsetSearch, *, spread: Duration, out: Path | None
 ) -> Iterator[ReportedResults]:
-    """Search for the worst injection offset of the scenario ``name``, write the reports, and yield the results.
+    """Run one scenario with different delays before its fault, to find the delay with the longest recovery.
 
+    ``name`` selects the scenario, and ``spread`` is the range of delays. The reports are written, and the results are yielded.
     Signals are handled as in ``run_scenarios``.
     """
     with ExitStack() as until_reported:
@@ -61,9 +62,10 @@ def search_worst_offset(
 
 
 def _prepare_scenario(scenarios: Sequence[Scenario], name: str, spread: Duration, max_runs: int) -> Scenario:
-    """Select the scenario to search, and set its injection window and its maximum number of runs.
+    """Select the scenario in which to search for the worst injection time, and configure it for the search.
 
-    Raises UsageError unless ``name`` selects exactly one scenario, which has a fault and an injection window.
+    ``spread`` becomes its window of possible injection times, and ``max_runs`` its maximum number of runs. Raises UsageError
+    unless ``name`` selects exactly one scenario, which has a fault and such a window.
     """
     chosen = select_scenarios(tuple(scenarios), patterns=[name], tags=[])
     if len(chosen) != 1:

@@ -64,7 +64,7 @@ class TargetOptions:
     lease: str | None = None
 
     def open(self, observers: RunObservers) -> tuple[RunTarget, ScenarioFile]:
-        """Load the scenario file and open its environment as a run target. The caller must close the target."""
+        """Load the scenario file, and open its environment for executing runs. The caller must close the returned target."""
         return open_run_target(
             self.file,
             self.environment,
@@ -150,7 +150,10 @@ def run_scenarios(target: TargetOptions, options: RunOptions) -> Iterator[Report
 def new_campaign(
     run_target: RunTarget, lease: HeldLease | None, file: ScenarioFile, *, out: Path, seed: int, listener: CampaignListener
 ) -> Campaign:
-    """Return a campaign that runs every scenario of the file on the target, under the lease if there is one."""
+    """Return the settings (a campaign) for running every scenario of a file in an opened environment.
+
+    If there is a ``lease`` on the environment, runs execute only while it is held.
+    """
     description = run_target.description
     logger.debug(
         f"scenario file {file.path}, environment {description.path} ({description.kind}), seed {seed}, results in {out}"
@@ -178,9 +181,10 @@ def new_campaign(
 def hold_environment_lease(
     run_target: RunTarget, history: str, name: str | None, *, wait: Duration
 ) -> Iterator[HeldLease | None]:
-    """Hold the lease ``name``, or the lease that the environment requires, inside the block. Yield None without one.
+    """Hold the lease (the lock that machines share) on an environment inside the block. Yield None if it needs none.
 
-    On exit, the lease records whether the environment is dirty. Raises EnvironmentBusy or EnvironmentDirty if the lease is
+    The lease is ``name``, or the one that the environment requires, and is stored in the database ``history``. On exit, the
+    lease records whether the environment was left broken. Raises EnvironmentBusy or EnvironmentDirty if the lease is
     unavailable, and UsageError if ``name`` differs from the required lease.
     """
     required = run_target.description.lease
@@ -210,9 +214,10 @@ def hold_environment_lease(
 
 
 def execute_campaign(campaign: Campaign) -> InvocationVerdict | None:
-    """Run a campaign and return its verdict, or None if it ended early because its log became unwritable.
+    """Execute the runs of all scenarios in a campaign (one ``run`` command), and return the overall verdict.
 
-    In that case, the runs that are already on disk can still be evaluated.
+    Return None if it ended early because its log became unwritable. The runs that are already on disk can then still be
+    evaluated.
     """
     note_results_directory(campaign.out)
     try:
@@ -275,9 +280,10 @@ def open_run_target(
 def apply_run_options(
     scenarios: Sequence[Scenario], *, repeat: int | None, spread: Duration, moment: Duration | None
 ) -> tuple[Scenario, ...]:
-    """Return the scenarios with the ``--repeat`` and ``--spread`` options applied, and validate ``--moment``.
+    """Return the scenarios with the command-line options for repeats and injection timing applied.
 
-    Log a warning if all repeats of a scenario would unintentionally inject at the same offset.
+    ``spread`` is the default window of possible injection times. ``moment`` is a fixed delay before the first fault, and is
+    only validated. A warning is logged if all repeats of a scenario would unintentionally inject at the same time.
     """
     adjusted = tuple(with_default_spread(with_repeats(scenario, repeat), spread) for scenario in scenarios)
     _validate_offset(adjusted, moment)
@@ -292,7 +298,10 @@ def apply_run_options(
 
 
 def _validate_offset(scenarios: Sequence[Scenario], moment: Duration | None) -> None:
-    """Raise UsageError if an injection offset is given for a scenario that has no fault or a shorter injection window."""
+    """Check that ``moment``, a fixed delay before the first fault, can be applied to every scenario.
+
+    Raises UsageError if a scenario has no fault, or if its window of possible injection times is shorter than the delay.
+    """
     if moment is None:
         return
     for scenario in scenarios:
@@ -316,7 +325,7 @@ def with_repeats(scenario: Scenario, times: int | None) -> Scenario:
 
 
 def choose_seed(seed: int | None, night: int | None) -> int:
-    """Return the given seed, the seed derived from the nightly run's number, or a random seed.
+    """Return the random seed for a run: ``seed``, one derived from the nightly run's number ``night``, or a new one.
 
     Raises UsageError if both ``seed`` and ``night`` are given.
     """
@@ -328,7 +337,7 @@ def choose_seed(seed: int | None, night: int | None) -> int:
 
 
 def with_default_spread(scenario: Scenario, spread: Duration) -> Scenario:
-    """Return the scenario with ``spread`` as its injection window, unless it defines a window of its own."""
+    """Return the scenario with ``spread`` as its window of possible injection times, unless it defines its own."""
     import msgspec  # noqa: PLC0415  # start-up time
 
     return scenario if scenario.spread > ZERO_DURATION else msgspec.structs.replace(scenario, spread=spread)

@@ -86,7 +86,10 @@ class HeldLease:
                 os.kill(os.getpid(), signal.SIGTERM)
 
     def give_back(self) -> None:
-        """Release the lease, or mark it as dirty for the next holder on any machine if the environment is broken."""
+        """Release the lease on a shared environment.
+
+        If the environment is broken, the lease is instead marked as dirty, so that the next holder on any machine knows.
+        """
         if self.dirty:
             reason = self.was if self.dirty == self.was else f"{self.dirty} ({describe_this_process()})"
             self._leases.mark(self.lease.name, token=self.lease.token, why=reason)
@@ -102,7 +105,10 @@ class HeldLease:
         return (sys.executable, "-P", "-m", "meshkit_chaos", *arguments)
 
     def guard(self, execute: RunExecutor) -> RunExecutor:
-        """Wrap ``execute`` so that it raises EnvironmentBusy once the lease is lost, and is aborted if that happens mid-run."""
+        """Wrap the function that executes a run, so that it only runs while this process holds the environment's lease.
+
+        The wrapper raises EnvironmentBusy once the lease is lost. A run that is in progress at that time is aborted.
+        """
 
         def execute_under_lease(plan: Plan, run: RunRequest) -> None:
             """Execute one run while the lease is held. Raises EnvironmentBusy if the lease has been lost."""
@@ -192,7 +198,7 @@ def acquire_lease(
 
 
 def format_recovery_hint(lease_name: str) -> str:
-    """Return the hint that explains how to recover the environment of a dirty lease."""
+    """Return a hint with the ``recover`` command for a shared environment that its lease marks as not restored."""
     return (
         "run `meshkit-chaos recover` on the machine of that run, or on any machine: meshkit-chaos recover --lease "
         f"{lease_name} "

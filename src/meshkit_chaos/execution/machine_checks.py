@@ -29,7 +29,10 @@ UNSUPPORTED: Final = "not possible here"
 
 
 def check_machine() -> list[CheckResult]:
-    """Run every check. Each result is the check's name, whether it passed, and a detail or a hint."""
+    """Check what this machine supports, such as process control and network faults, for the ``doctor`` command.
+
+    Each result is the check's name, whether it passed, and a detail or a hint.
+    """
     checks = (
         _check_python_version,
         _check_process_control,
@@ -129,7 +132,7 @@ def _check_member_capacity() -> Iterator[CheckResult]:
 
 
 def _check_environments() -> Iterator[CheckResult]:
-    """Check whether each registered environment is in use, is dirty, or has a crashed run."""
+    """Check whether each environment registered on this machine is in use, was not restored, or has a crashed run."""
     for name in list_environment_ids():
         folder = state_root() / name
         quarantine = load_quarantine(folder)
@@ -143,7 +146,10 @@ def _check_environments() -> Iterator[CheckResult]:
 
 
 def _check_attached_environment(name: str) -> Iterator[CheckResult]:
-    """Check that the programs and secrets needed to control and roll back an attached environment are available."""
+    """Check that the programs and secrets needed to control and roll back an externally managed system are available.
+
+    ``name`` is the id under which that system is registered (attached) as an environment.
+    """
     try:
         state = load_owned_state(state_root() / name)
         if state is None or is_deployed(state.description):

@@ -113,7 +113,7 @@ def read_build_report(path: Path) -> BuildReport:
 
 
 def validate_built_option(description: EnvironmentDescription, built: Path | None) -> None:
-    """Raise UsageError if ``--built`` is given for an environment that does not deploy binaries."""
+    """Raise UsageError if ``--built`` (use prebuilt binaries) is given for an environment that deploys no binaries."""
     if built is not None and (is_virtual(description) or not is_deployed(description)):
         raise UsageError(f"--built needs an environment that deploys binaries, and kind: {description.kind} does not")
 

@@ -44,7 +44,10 @@ T = TypeVar("T")
 
 
 class PersistentRunTarget:
-    """A run target that is already up and outlives the run. Faults are rolled back, and nothing is torn down."""
+    """An executor of scenario runs on an environment that is already up and outlives the runs.
+
+    Faults are rolled back, and nothing is torn down.
+    """
 
     def __init__(self, environment_id: str, observers: RunObservers, *, wait: Duration) -> None:
         """Lock the running environment, waiting up to ``wait`` for it. Raises EnvironmentDirty if it needs recovery."""
@@ -84,7 +87,10 @@ class PersistentRunTarget:
         return environment
 
     def authorize_commands(self, scenarios: Sequence[Scenario], *, allow: bool) -> None:
-        """Allow the scenarios' commands, or raise CannotRun. The environment's own were allowed when it was registered."""
+        """Permit the external commands that the scenarios define, or raise CannotRun if there are any and ``allow`` is false.
+
+        The environment's own commands were permitted when it was registered.
+        """
         self._allowed_commands = grant_commands(scenario_commands(scenarios), allow=allow)
 
     def execute(self, plan: Plan, run: RunRequest) -> None:
@@ -93,7 +99,10 @@ class PersistentRunTarget:
         self._observers.run_in_process(lambda: self._claim_and_run(plan, run), run)
 
     def _claim_and_run(self, plan: Plan, run: RunRequest) -> None:
-        """Claim the environment for the plan, or check that this machine supports the plan, and then execute the run."""
+        """Reserve the environment for one run if its kind requires that, and then execute the run.
+
+        For other kinds of environment, first check that this machine supports the plan's faults.
+        """
         environment = open_environment(self._folder)
         assert environment is not None
         with asyncio.Runner() as runner:
@@ -107,7 +116,10 @@ class PersistentRunTarget:
                 runner.run(environment.close())
 
     def _execute_run(self, runner: asyncio.Runner, environment: StandingEnvironment, plan: Plan, run: RunRequest) -> None:
-        """Mark the environment as having an open run, execute the run, and record whether it left the environment clean."""
+        """Execute one run on the persistent environment, and record whether the run restored the environment.
+
+        Beforehand, a marker file is written that records the run as in progress, so that a crash can be detected.
+        """
         clock = SystemClock()
         environment.allow(self._allowed_commands)
         marker = OpenRun(run=str(run.folder.absolute()), id=run.run)
@@ -135,7 +147,11 @@ class PersistentRunTarget:
         self._finish_run(run.folder, marker)
 
     def _finish_run(self, run_dir: Path, marker: OpenRun) -> None:
-        """Clear the open-run marker if the run's journal shows a complete rollback. Otherwise mark the environment dirty."""
+        """Update the environment's state after a run, depending on whether its journal shows a complete rollback.
+
+        If it does, ``marker``, which records the run as in progress, is removed. Otherwise the environment is marked as dirty
+        (not restored).
+        """
         try:
             record = read_events(run_dir)
         except JournalDamaged as error:
@@ -147,16 +163,19 @@ class PersistentRunTarget:
         self._mark_dirty(marker, describe_leftovers(record))
 
     def _mark_dirty(self, marker: OpenRun, differences: tuple[str, ...]) -> None:
-        """Mark the environment as dirty. If that cannot be written, the open-run marker still blocks the next run."""
+        """Record that a run did not restore the environment, with the ``differences`` from its original state.
+
+        If that cannot be written, ``marker``, which records the run as in progress, still blocks the next run.
+        """
         with contextlib.suppress(OSError):
             env_state.save_quarantine(self._folder, Quarantine(run=marker.run, id=marker.id, differences=differences))
 
     def set_lease_release_command(self, command: FollowUpCommand) -> None:
-        """Set the command with which the watchdog releases the shared lease if this process has died."""
+        """Set the command with which the watchdog releases the environment's lease if this process has died."""
         self._watchdog_cleanup = command.unless_this_process_lives()
 
     def left(self) -> str:
-        """Describe why the environment is dirty, or return an empty string if it is clean."""
+        """Describe what runs have left unrestored in the environment, or return an empty string if it is clean."""
         quarantine = env_state.load_quarantine(self._folder)
         if quarantine is not None:
             return "; ".join(quarantine.differences)

@@ -65,7 +65,10 @@ def deploy_persistent(
 
 
 def stop_persistent(environment_id: str) -> bool:
-    """Tear down a deployed environment, or forget an attached one. Return whether it was attached."""
+    """Tear down a long-running environment that this tool deployed, or unregister one that is managed elsewhere.
+
+    Return True if the environment was only unregistered.
+    """
     folder = environment_folder(environment_id)
     environment = open_environment(folder)
     if environment is None:
@@ -116,9 +119,10 @@ def _require_not_running(folder: Path, environment_id: str) -> None:
 
 
 def _remove_environment(environment: StandingEnvironment, folder: Path, environment_id: str) -> bool:
-    """Tear down an environment, delete its state directory, and return whether it was attached rather than deployed.
+    """Tear down an environment and delete its state directory.
 
-    Raises EnvironmentDirty if processes remain, or if an attached environment may still have an active fault.
+    Return True if it is a system that is managed elsewhere (attached), which is only unregistered. Raises EnvironmentDirty if
+    processes remain, or if an attached environment may still have an active fault.
     """
     attached = not is_deployed(environment.state.description)
     if attached and (load_quarantine(folder) is not None or load_open_run(folder) is not None):

@@ -11,7 +11,10 @@ from meshkit_chaos.scenario.model import ScenarioFile
 
 
 def load_for_plan(file: Path, environment: str | None) -> tuple[ScenarioFile, EnvironmentDescription]:
-    """Load the scenario file and its environment. ``environment`` is a file or the id of a running environment."""
+    """Load a scenario file and its environment description, for a command that plans runs without executing them.
+
+    ``environment`` is a file or the id of a running environment.
+    """
     from meshkit_chaos.environments.state_directory import load_state  # noqa: PLC0415  # start-up time
 
     if environment is not None and not Path(environment).exists() and environment in list_environment_ids():

@@ -38,7 +38,7 @@ def _get_terminal() -> Console | None:
 
 
 class ProgressReporter:
-    """A campaign listener that shows the progress of runs to the user, based on their journal entries."""
+    """A listener that shows the progress of scenario runs to the user, based on their journal entries."""
 
     def __init__(self, view: LiveView, *, echo: Callable[[str], None] = logger.info) -> None:
         self._view = view
@@ -58,7 +58,7 @@ class ProgressReporter:
         self._view.add_entry(self._scenario, entry)
 
     def _on_second_signal(self) -> None:
-        """Warn that the rollback is still running, and explain how to force an exit."""
+        """Handle a second Ctrl-C or signal: warn that the rollback is still running, and explain how to force an exit."""
         logger.warning(
             f"the rollback is still running; to force an exit, run kill -9 {os.getpid()} (the watchdog or `meshkit-chaos "
             "recover` then finishes the rollback)"

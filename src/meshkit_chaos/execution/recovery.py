@@ -64,10 +64,10 @@ class Means:
 
 @dataclass(frozen=True, kw_only=True)
 class RecoveredRun:
-    """The result of an attempt to recover one run.
+    """The result of an attempt to roll back the faults of one crashed run.
 
-    ``problems`` lists why the run is not recovered. ``observed`` is true if these problems were observed in the environment,
-    and false if recovery could not be attempted.
+    ``left`` lists the problems that remain. ``seen`` is true if these problems were observed in the environment, and false if
+    recovery could not be attempted.
     """
 
     run: Path
@@ -77,7 +77,11 @@ class RecoveredRun:
 
 
 def recover(target: str | None, options: Means, *, history: str, lease: str | None, wait: Duration) -> list[RecoveredRun]:
-    """Roll back a run, the runs of an invocation, or an environment by its id; by default, every registered environment."""
+    """Roll back the faults that crashed runs left behind, and return the result for each run.
+
+    ``target`` is a run directory, a results directory or an environment id. By default, every registered environment is
+    recovered.
+    """
     if target is None and options.description is not None:
         targets = _find_runs_for_environment(options.description)
         if is_deployed(options.description):
@@ -92,12 +96,18 @@ def recover(target: str | None, options: Means, *, history: str, lease: str | No
 
 
 def _find_dirty_runs(target: str | None) -> tuple[Path, ...]:
-    """Return the runs of the invocation ``target`` that ended dirty, including runs with nothing left to roll back."""
+    """Return the runs in the results directory ``target`` that did not restore their environment.
+
+    This includes runs with nothing left to roll back.
+    """
     return find_dirty_runs(Path(target)) if target is not None and (Path(target) / LOG).is_file() else ()
 
 
 def _describe_torn_down_run(run: Path) -> RecoveredRun:
-    """Return the result for a dirty run whose environment no longer exists, stating the original problem."""
+    """Return the recovery result for a run that did not restore its environment, when that environment is gone.
+
+    The result states that there is nothing to roll back, and what the original problem was.
+    """
     reason = determine_environment_state(read_events(run))[1]
     message = (
         f"nothing to roll back, because the environment was torn down or no longer exists. The original problem was: {reason}"
@@ -108,10 +118,11 @@ def _describe_torn_down_run(run: Path) -> RecoveredRun:
 def _recover_under_lease(
     run: Path, environment: Path | None, options: Means, *, history: str, lease_name: str | None, wait: Duration
 ) -> RecoveredRun:
-    """Recover a run while holding every lease that it held or that its environment requires.
+    """Roll back a crashed run while holding the leases (locks that machines share) on its environment.
 
-    The leases prevent rolling back a fault that belongs to a run on another machine. Afterwards, each lease records the
-    observed state of the environment, because the next holder relies on it.
+    These are all leases that the run held or that its environment requires. They prevent rolling back a fault that belongs to a
+    run on another machine. Afterwards, each lease records the observed state of the environment, because the next holder relies
+    on it.
     """
     from meshkit_chaos.execution.leases import hold_lease  # noqa: PLC0415  # the database is slow to import
 
@@ -138,9 +149,10 @@ def _recover_under_lease(
 
 
 def _find_lease_names(run: Path, environment: Path | None) -> Iterator[str]:
-    """Yield the lease names in the environment's state, the run's journal and its invocation's log.
+    """Yield the names of the leases (locks on a shared environment) that are needed to recover a run.
 
-    A name may be empty. The search ends at the first source that cannot be read.
+    They are read from the environment's state, the run's journal and its invocation's log. A name may be empty. The search ends
+    at the first source that cannot be read.
     """
     try:
         state = load_owned_state(environment) if environment is not None else None
@@ -212,10 +224,10 @@ def _reregister_environment(description: EnvironmentDescription, state_dir: Path
 
 
 def _register_from_journal(run: Path, options: Means) -> None:
-    """Register an attached environment from the run's journal if its state directory is gone.
+    """Register an externally managed environment again from a run's journal, if its saved state is gone.
 
-    Its commands must be allowed again. Raises EnvironmentDirty if the environment was deployed, and CannotRun if the directory
-    of its file no longer exists.
+    This makes it possible to roll the run back. The environment's commands must be allowed again. Raises EnvironmentDirty if
+    this tool deployed the environment, and CannotRun if the directory of its file no longer exists.
     """
     record = read_events(run)
     started = record.started
@@ -252,7 +264,7 @@ def _register_from_journal(run: Path, options: Means) -> None:
 
 
 def _format_member_pids(fingerprint: tuple[ev.Entry, ev.FingerprintTaken] | None) -> str:
-    """Format the pid of each member in a recorded fingerprint as a comma-separated list."""
+    """Format the pid of each member as a comma-separated list, from a recorded snapshot of the members' states."""
     members = fingerprint[1].members if fingerprint is not None else {}
     return ", ".join(f"{name}: pid {state.identity.partition('@')[0]}" for name, state in members.items() if state.identity)
 
@@ -289,18 +301,19 @@ def _find_runs_for_target(target: str | None) -> list[tuple[Path, Path | None]]:
 
 
 def _find_runs_for_environment(environment: EnvironmentDescription) -> list[tuple[Path, Path | None]]:
-    """Return the (run, state directory) pairs to recover for an environment file.
+    """Return the runs to roll back for an environment file, each with the environment's state directory.
 
-    An attached environment is inspected even if no unfinished run is known.
+    A system that is managed elsewhere (attached) is inspected even if no unfinished run is known.
     """
     folder = environment_folder(environment.name)
     return _find_unfinished_run(environment.name) or ([] if is_deployed(environment) else [(folder, folder)])
 
 
 def _find_unfinished_run(environment_id: str) -> list[tuple[Path, Path | None]]:
-    """Return the (run, state directory) pair of the run that left an environment open or dirty, or an empty list.
+    """Return the run that did not finish on an environment or did not restore it, with the state directory.
 
-    If the run's directory is unknown, the state directory stands in for it.
+    The result is a list of one pair, or empty if there is no such run. If the run's directory is unknown, the state directory
+    stands in for it.
     """
     folder = environment_folder(environment_id)
     markers = _read_recovery_markers(folder)
@@ -311,7 +324,10 @@ def _find_unfinished_run(environment_id: str) -> list[tuple[Path, Path | None]]:
 
 
 def _read_recovery_markers(folder: Path) -> list[Quarantine | OpenRun]:
-    """Return the dirty marker and the open-run marker in an environment's state directory, if they exist."""
+    """Read the marker files in an environment's state directory that show that it may need recovery.
+
+    One records that a run did not restore the environment, and the other that a run has started but not finished.
+    """
     return [note for note in (load_quarantine(folder), load_open_run(folder)) if note is not None]
 
 
@@ -329,7 +345,8 @@ def find_runs_to_recover(out: Path) -> list[Path]:
 
 
 def _can_roll_back(started: ev.RunStarted) -> bool:
-    """Return whether a run's environment can still exist: a reboot ends local processes, but not containers
-    or remote members.
+    """Return whether a crashed run's environment can still exist, so that its faults can be rolled back.
+
+    A reboot ends local processes, but not containers or remote members.
     """
     return started.boot == boot_id() or kind_of(started.plan.environment).outlives_boots

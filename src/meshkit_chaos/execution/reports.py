@@ -32,6 +32,7 @@ def build_report_renderers(results: Results, *, recover_command: str) -> dict[st
         return tuple(build_run_report(record, verdict) for record, verdict in pairs if record is not None)
 
     def build_invocation_report() -> InvocationReport:
+        """Collect the verdicts and the data of all runs that the HTML report needs."""
         return InvocationReport(
             invocation=results.verdict, runs=build_run_reports(), file=results.started.file, recover=recover_command
         )
@@ -123,6 +124,7 @@ def report_results(out: Path, *, redactor: Redactor = NULL_REDACTOR) -> Reported
 
 
 def _format_recover_command(out: Path) -> str:
+    """Return the command line that rolls back the crashed runs in a results directory."""
     return f"meshkit-chaos recover {out}"
 
 

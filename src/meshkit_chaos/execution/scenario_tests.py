@@ -62,7 +62,7 @@ def load_test_file(file: Path) -> LoadedTestFile:
 
 
 def _read_problem_sources(problems: tuple[Problem, ...], sources: dict[str, bytes]) -> dict[str, bytes]:
-    """Return ``sources`` extended with the content of every file that a problem refers to, by path."""
+    """Return ``sources`` (file contents by path), extended with every file that one of the lint problems refers to."""
     return {**{path: read_document(Path(path)) for path in {problem.path for problem in problems}}, **sources}
 
 

@@ -26,7 +26,7 @@ FAILING_SCENARIO_FILE = "failing.yaml"
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class FailedRun:
-    """A failed run, and the missed objective that the reduced scenario must still miss."""
+    """A failed run whose scenario is to be minimised, and the missed objective that smaller versions must still miss."""
 
     folder: Path
     started: ev.RunStarted
@@ -43,7 +43,7 @@ class FailedRun:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ShrinkOptions:
-    """The environment and the limits of a search, as the options of ``meshkit-chaos shrink`` describe them."""
+    """The options of ``meshkit-chaos shrink``, which searches for the smallest version of a scenario that still fails."""
 
     out: Path
     environment: str
@@ -170,7 +170,7 @@ def find_recorded_environment(started: ev.RunStarted) -> str:
 
 
 def _open_target(file: Path, environment: str, variables: dict[str, str], *, allow_commands: bool) -> RunTarget:
-    """Open the environment for a scenario file as a run target, without progress output and without waiting."""
+    """Open the environment of a scenario file for executing runs, without progress output or waiting for its lock."""
     from meshkit_chaos.execution.environment_per_run import RunObservers  # noqa: PLC0415  # start-up time
     from meshkit_chaos.execution.invocation import open_run_target  # noqa: PLC0415  # start-up time
     from meshkit_chaos.slo import Duration  # noqa: PLC0415  # start-up time
@@ -263,7 +263,10 @@ def _open_attempts(
     budget: Duration | None,
     resume: bool,
 ) -> ShrinkAttempts:
-    """Create the object that executes and records the runs of a shrink search in ``out``."""
+    """Create the object that executes and records the runs of a search for the smallest failing scenario.
+
+    The runs are stored in ``out``.
+    """
     from meshkit_chaos.campaign.shrink_attempts import ShrinkAttempts, ShrinkStarted  # noqa: PLC0415  # start-up time
     from meshkit_chaos.clock import SystemClock  # noqa: PLC0415  # start-up time
 
@@ -286,9 +289,9 @@ def _open_attempts(
 
 
 def _build_campaign(failed: FailedRun, run_target: RunTarget, out: Path, execute: RunExecutor) -> Campaign:
-    """Return the campaign template for the search's runs.
+    """Return the settings that all runs share in a search for the smallest failing scenario.
 
-    It reuses the failed run's seed and injection offset, so that only the system under test varies.
+    They reuse the failed run's seed and injection time, so that only the system under test varies.
     """
     from meshkit_chaos.campaign.scenario_loop import Campaign  # noqa: PLC0415  # start-up time
     from meshkit_chaos.execution.environment_per_run import compute_environment_class  # noqa: PLC0415  # start-up time
@@ -311,7 +314,10 @@ def _build_campaign(failed: FailedRun, run_target: RunTarget, out: Path, execute
 
 
 class _QuietListener:
-    """A campaign listener that only warns about scenarios that cannot run. The search logs its own progress."""
+    """A listener for the progress of scenario runs that only warns about scenarios that cannot run.
+
+    The search for the smallest failing scenario logs its own progress.
+    """
 
     def on_run_started(self, scenario: Scenario, number: int) -> None: ...
     def on_verdict(self, verdict: Verdict) -> None: ...
@@ -321,7 +327,7 @@ class _QuietListener:
 
 
 class _SearchLogger:
-    """A listener that logs the progress of a shrink search, with one line for each decision."""
+    """A listener that logs the search for the smallest failing scenario, with one line for each simplification tried."""
 
     def __init__(self, attempts: ShrinkAttempts) -> None:
         self._attempts = attempts
@@ -335,6 +341,9 @@ class _SearchLogger:
             logger.info(test.describe())
 
     def on_decision(self, what: str, kept: bool, failures: int, runs: int) -> None:
-        """Log whether a simplified scenario still fails, and in how many of its runs."""
+        """Log whether a simplified scenario still fails (``kept``), and in how many of its runs.
+
+        ``what`` describes the simplification.
+        """
         sign = "✓ still fails" if kept else "✗ no longer  "
         logger.info(f"{self._attempts.made:4} runs  {sign}  {failures} of {runs}  {what}")

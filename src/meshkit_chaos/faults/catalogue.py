@@ -35,15 +35,18 @@ class _Catalogue(Mapping[str, Fault]):
     """Faults by kind. A lookup also finds a working plug-in. Iteration yields only the built-in faults."""
 
     def __getitem__(self, kind: str) -> Fault:
+        """Return the built-in or plug-in fault with this name. Raises KeyError if there is none, or its plug-in is broken."""
         fault = BUILT_IN_FAULTS.get(kind) or _plugin_fault(kind)
         if not isinstance(fault, Fault):
             raise KeyError(kind)
         return fault
 
     def __iter__(self) -> Iterator[str]:
+        """Iterate over the names of the built-in faults."""
         return iter(BUILT_IN_FAULTS)
 
     def __len__(self) -> int:
+        """Return the number of built-in faults."""
         return len(BUILT_IN_FAULTS)
 
 
@@ -58,7 +61,10 @@ def plugin_error(kind: str) -> PluginError | None:
 
 @cache
 def _plugin_fault(kind: str) -> Fault | PluginError | None:
+    """Load the fault with this name from a plug-in. Return its error if it is broken, or None if none is installed."""
+
     def check(fault: object) -> Fault:
+        """Return the object that a plug-in provides if it is a ``Fault`` with the expected name; raise an error otherwise."""
         if not isinstance(fault, Fault):
             raise TypeError(f"expected a meshkit_chaos.faults.Fault, got {type(fault).__name__}")
         if fault.kind != kind:
@@ -82,6 +88,7 @@ def nearest(kind: str) -> str | None:
     words = {*re.split(r"[-_ ]", kind.lower())}
 
     def similarity(known: str) -> tuple[int, float]:
+        """Score a known fault name against the misspelt one: by shared words first, and then by similar spelling."""
         common = words & {*known.split("-")}
         return len(common), difflib.SequenceMatcher(None, kind, known).ratio()
 

@@ -50,10 +50,13 @@ _TRUSTS: Final = Parameter(
 
 
 def _certificate_fault(kind: str, variant: CertificateVariant, summary: str, effect: str, *more: Parameter) -> Fault:
-    """Define a fault that replaces a member's certificate with the given variant."""
+    """Define a fault that replaces a member's TLS certificate with a ``variant``, such as an expired one.
+
+    ``kind`` is the fault's name. ``summary`` and ``effect`` (how a client reacts) are for its documentation.
+    """
 
     def condition(aim: Aim) -> OtherCertificate:
-        """Build the certificate replacement that an injection's parameters describe."""
+        """Build the TLS certificate replacement that the parameters of one fault injection (``aim``) describe."""
         given = aim.parameters
         return OtherCertificate(
             what=variant,
@@ -82,10 +85,13 @@ def _certificate_fault(kind: str, variant: CertificateVariant, summary: str, eff
 
 
 def _make_certificate_check(variant: CertificateVariant) -> ReadingCheck:
-    """Return a function that verifies that a member serves this certificate variant, and that clients react as expected."""
+    """Return a function that verifies that a member serves the injected TLS certificate, such as an expired one.
+
+    The function also requires that clients accept or reject the certificate as expected for this ``variant``.
+    """
 
     def check(aim: Aim, reading: Reading) -> str | None:
-        """Return why the new certificate has not taken effect, or None if it has."""
+        """Return why the measurements (``reading``) do not show the replaced TLS certificate in effect, or None if they do."""
         if Figure.CERTIFICATE_SERVED not in reading.measured:
             return "the member does not accept TLS handshakes on the port set in `certificates`"
         if not reading.measured[Figure.CERTIFICATE_SERVED]:

@@ -31,7 +31,7 @@ PROCESS_PARAMETERS: Final = (
 
 
 def _check_none_running(aim: Aim, reading: Reading) -> str | None:
-    """Return a message if any targeted process is still running, otherwise None."""
+    """Return a message if the measurements show that a process which the fault targeted still runs, otherwise None."""
     del aim
     running = reading.measured.get(Figure.PROCESSES_STILL_RUNNING, 0.0)
     return f"{running:g} of the targeted processes are still running" if running else None
@@ -41,7 +41,7 @@ def _single_process_fault(action: ProcessAction, *, effect_doc: str) -> Fault:
     """Define the fault that kills, stops or pauses one process of a member."""
 
     def condition(aim: Aim) -> ProcessHit:
-        """Build the process action that an injection's parameters describe."""
+        """Build the kill, stop or pause of a single process that the parameters of one fault injection (``aim``) describe."""
         program, arguments = (str(aim.parameters.get(name, "")) for name in ("process", "arguments"))
         return ProcessHit(act=action, program=program, arguments=arguments)
 
@@ -60,6 +60,9 @@ def _single_process_fault(action: ProcessAction, *, effect_doc: str) -> Fault:
 
 
 def single_process_variants(action: ProcessAction, *, effect_doc: str) -> tuple[tuple[str, Fault], ...]:
-    """Return the value for ``Fault.instead``: each process-selecting parameter, paired with the single-process fault."""
+    """Return the variant of the kill, stop or pause fault that affects only one process of a member.
+
+    It is paired with each parameter that selects it (``process`` and ``arguments``), as ``Fault.instead`` expects.
+    """
     variant = _single_process_fault(action, effect_doc=effect_doc)
     return tuple((one.name, variant) for one in PROCESS_PARAMETERS)

@@ -16,11 +16,12 @@ _DRIFT_TOLERANCE: Final = 0.5
 
 
 def _direction_sign(aim: Aim, positive: str) -> int:
-    """Return 1 if the fault's ``direction`` parameter equals ``positive``, otherwise -1."""
+    """Return 1 if the ``direction`` parameter of a clock fault's injection (``aim``) equals ``positive``, otherwise -1."""
     return 1 if aim.text("direction") == positive else -1
 
 
 def _build_clock_jump(aim: Aim) -> MovedClock:
+    """Build the clock offset for one injection (``aim``) of a ``clock-jump`` fault, from its parameters."""
     return MovedClock(ahead=_direction_sign(aim, "forward") * aim.duration("by").seconds)
 
 

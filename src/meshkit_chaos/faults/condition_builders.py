@@ -13,13 +13,14 @@ ReadingCheck = Callable[[Aim, Reading], str | None]
 
 
 def make_condition_inject(condition: Callable[[Aim], Condition]) -> Calls:
-    """Return a fault's ``inject`` function, which applies one condition to every target.
+    """Return a fault's ``inject`` function, which applies a resource limit or other condition to every target.
 
-    The condition's layer is named after the injection.
+    ``condition`` builds it from the injection's parameters. It is applied under the injection's name, so that it can be removed
+    independently of other faults.
     """
 
     def calls(aim: Aim) -> tuple[LeverCall, ...]:
-        """Return the calls that apply the condition to each target."""
+        """Return the actions that apply a resource limit or other condition to each target of an injection (``aim``)."""
         applied = condition(aim)
         return tuple(Impose(member=member, condition=applied, layer=aim.node, lasting=aim.lasting) for member in aim.targets)
 
@@ -27,13 +28,13 @@ def make_condition_inject(condition: Callable[[Aim], Condition]) -> Calls:
 
 
 def make_condition_revert(name: ConditionName, *, restart: bool = False) -> Calls:
-    """Return a fault's ``revert`` function, which removes the named condition from every target.
+    """Return a fault's ``revert`` function, which removes a resource limit or other condition from every target.
 
     With ``restart``, each target is also started, because the condition may have crashed it.
     """
 
     def calls(aim: Aim) -> tuple[LeverCall, ...]:
-        """Return the calls that remove the condition from each target."""
+        """Return the actions that remove a resource limit or other condition from each target of an injection (``aim``)."""
         lifts = {member: Lift(member=member, condition=name, layer=aim.node) for member in aim.targets}
         return tuple(call for member, lift in lifts.items() for call in ((lift, Start(member)) if restart else (lift,)))
 
@@ -43,14 +44,17 @@ def make_condition_revert(name: ConditionName, *, restart: bool = False) -> Call
 def make_condition_effect(
     name: ConditionName, check: ReadingCheck = lambda _aim, _reading: None, *, unless_dead: bool = True
 ) -> Effect:
-    """Return a fault's effect function, which requires that the condition is active and its measurements pass ``check``.
+    """Return a function that verifies that a fault's resource limit or other condition took effect on a member.
 
-    With ``unless_dead``, a member that died under the condition needs no measurement. Pass False if the measurements outlive
-    the member.
+    The condition ``name`` must be active, and its measurements must pass ``check``. With ``unless_dead``, a member that died
+    under the condition needs no measurement. Pass False if the measurements outlive the member.
     """
 
     def effect(aim: Aim, member: str, before: States, after: States) -> str | None:
-        """Return None if the condition took effect on the member, or else the reason why not."""
+        """Return None if a fault's resource limit or other condition took effect on the member, or else the reason why not.
+
+        ``aim`` describes the injection. ``before`` and ``after`` hold the members' states before and after it.
+        """
         reading = after[member].conditions.get(aim.node)
         if reading is None or reading.lever != name:
             return f"{name} is not active on the member" if after[member].up else "the member is down"

@@ -17,13 +17,13 @@ _PARAMETERS: Final = (
 
 
 def _revert_calls(aim: Aim) -> tuple[LeverCall, ...]:
-    """Return the calls that undo the custom action on each target."""
+    """Return the calls that undo a user-defined action on each target of a fault injection (``aim``)."""
     name = aim.text("name")
     return tuple(Lift(member=member, condition="named-lever", layer=aim.node, named=name) for member in aim.targets)
 
 
 def _check_responded(_aim: Aim, reading: Reading) -> str | None:
-    """Return a message if the custom action's check got no response, otherwise None."""
+    """Return a message if the check that verifies a user-defined action got no response, otherwise None."""
     return "the action's check got no response" if Figure.UNOBSERVABLE in reading.measured else None
 
 

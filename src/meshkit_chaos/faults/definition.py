@@ -44,39 +44,39 @@ class Aim:
         return (*self.members, *self.clients, *self.dependencies)
 
     def duration(self, name: str) -> Duration:
-        """Return the named parameter as a duration."""
+        """Return this injection's fault parameter ``name``, such as ``5s``, as a duration."""
         return Duration.parse(str(self.parameters[name]))
 
     def ratio(self, name: str) -> Ratio:
-        """Return the named parameter as a ratio."""
+        """Return this injection's fault parameter ``name``, such as ``5%``, as a ratio."""
         return Ratio.parse(str(self.parameters[name]))
 
     def rate(self, name: str) -> int:
-        """Return the named parameter in bits per second."""
+        """Return this injection's fault parameter ``name``, a bandwidth such as ``10mbit``, in bits per second."""
         return parse_rate(str(self.parameters[name]))
 
     def size(self, name: str) -> int:
-        """Return the named parameter in bytes."""
+        """Return this injection's fault parameter ``name``, a size such as ``64mb``, in bytes."""
         return parse_size(str(self.parameters[name]))
 
     def number(self, name: str) -> float:
-        """Return the named parameter as a float."""
+        """Return this injection's fault parameter ``name`` as a float."""
         return float(self.parameters[name])
 
     def integer(self, name: str) -> int:
-        """Return the named parameter as an integer."""
+        """Return this injection's fault parameter ``name`` as an integer."""
         return int(self.number(name))
 
     def flag(self, name: str) -> bool:
-        """Return whether the named boolean parameter is true."""
+        """Return whether this injection's boolean fault parameter ``name`` is true."""
         return self.parameters[name] is True
 
     def text(self, name: str) -> str:
-        """Return the named parameter as a string."""
+        """Return this injection's fault parameter ``name`` as a string."""
         return str(self.parameters[name])
 
     def named(self, name: str) -> tuple[str, ...]:
-        """Return the members, clients and dependencies that an optional parameter lists, directly or by role.
+        """Return the members, clients and dependencies that the fault parameter ``name`` lists, directly or by role.
 
         Empty if the parameter is not set. Raises ValueError for an unknown name.
         """
@@ -90,9 +90,9 @@ class Aim:
         return tuple(one for one in self.everyone if one in found)
 
     def drawn(self, among: tuple[str, ...], count: int) -> tuple[str, ...]:
-        """Choose ``count`` names at random, and return them in their original order.
+        """Choose ``count`` of the member names in ``among`` at random, and return them in their original order.
 
-        The same seed and injection give the same choice on every machine.
+        The same seed and fault injection give the same choice on every machine.
         """
 
         def rank(member: str) -> bytes:
@@ -160,16 +160,19 @@ class Fault:
 
     @property
     def levers(self) -> frozenset[LeverName]:
-        """The actions that an environment must support to inject and revert this fault."""
+        """The actions (levers), such as kill and start, that an environment must support to inject and revert this fault."""
         return frozenset((*self.pulls, *self.undone_by))
 
     def given(self, parameters: Mapping[str, ParameterValue]) -> Fault:
-        """Return the variant of this fault that the parameters select, or the fault itself."""
+        """Return the variant of this fault that a step's parameters select, or else the fault itself.
+
+        For example, the parameter ``process`` selects the variant of ``kill`` that affects only one process of a member.
+        """
         return next((other for name, other in self.instead if name in parameters), self)
 
     @property
     def excuses(self) -> bool:
-        """Whether this fault alone can explain why a target is down or unresponsive."""
+        """Whether this fault may take its target down or make it unresponsive, so that such a state is expected."""
         return self.silences or self.may_end
 
     def excludes(self, other: Fault) -> bool:
@@ -180,6 +183,6 @@ class Fault:
         return (self.silences and other.silences) or "replace-certificate" in {*self.pulls} & {*other.pulls}
 
     def completed(self, given: Mapping[str, ParameterValue]) -> dict[str, ParameterValue]:
-        """Return the given parameters, with defaults added for the missing ones."""
+        """Return the ``given`` parameter values for this fault, with its defaults added for the missing ones."""
         defaults = {one.name: one.default for one in self.parameters if one.default is not None}
         return {**defaults, **given}

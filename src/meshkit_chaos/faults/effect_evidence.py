@@ -26,11 +26,11 @@ _NOT_OBSERVED: Final = "the member could not be observed"
 
 @dataclass(slots=True, kw_only=True)
 class MemberProof:
-    """The evidence so far that an injection took effect on one target.
+    """The evidence so far that one fault injection took effect on one of its targets.
 
     ``confirmed`` means that the effect was observed, and ``hidden`` that the latest observation could not show it.
-    ``no_effect`` is what was observed instead of the effect, and ``no_toll`` is why the impact is not proved yet. Each is empty
-    once there is proof.
+    ``no_effect`` is what was observed instead of the effect. ``no_toll`` is why the fault's impact, such as a lost packet or a
+    reached limit, is not proved yet. Each is empty once there is proof.
     """
 
     confirmed: bool = False
@@ -43,30 +43,38 @@ class MemberProof:
 
     @property
     def lost(self) -> bool:
-        """Whether the effect was observed and has since ended."""
+        """Whether the fault's effect was observed on the member, but has since disappeared."""
         return self.confirmed and bool(self.no_effect)
 
     @property
     def missing(self) -> str:
-        """The reason why the injection is not proved on this member. Empty if it is proved."""
+        """The reason why the fault is not proved to have taken effect on this member. Empty if it is proved."""
         masked = self.met_stricter_limit and self.strictest_for_ns < _MIN_STRICTEST_NS
         return self.no_effect or ("" if masked else self.no_toll)
 
 
 class InjectionProof:
-    """Collects the evidence that one injection took effect on its targets.
+    """A collector of the evidence that one fault injection took effect on its targets.
 
-    ``tolls`` is False if the environment cannot count the packets of network faults.
+    ``tolls`` is False if the environment cannot count the packets that a network fault affects.
     """
 
     def __init__(self, fault: Fault, aim: Aim, before: States, *, tolls: bool = True) -> None:
+        """Start collecting evidence that one injection of a fault took effect.
+
+        ``aim`` holds its targets and parameters, and ``before`` the members' states before it. ``tolls`` is False if the
+        environment cannot count the packets that a network fault affects.
+        """
         self.fault, self.aim = fault, aim
         self.toll = fault.toll if tolls or "shape" not in fault.pulls else None
         self.members = {member: MemberProof(no_toll=_NOT_OBSERVED if self.toll else "") for member in aim.targets}
         self._before = dict(before)
 
     def adjust(self, aim: Aim) -> None:
-        """Change the parameters for a ramp step. The new effect must be confirmed, but a proved impact stays proved."""
+        """Switch to the new fault parameters in ``aim``, when a ramp changes them during the fault.
+
+        The fault's effect must be confirmed again, but an impact that was proved, such as a lost packet, stays proved.
+        """
         self.aim = aim
         for proof in self.members.values():
             proof.confirmed, proof.no_effect = False, _NOT_OBSERVED
@@ -74,7 +82,7 @@ class InjectionProof:
     def observe(
         self, states: States, *, now: int, others: Sequence[InjectionProof] = (), changing: Collection[str] = ()
     ) -> None:
-        """Update the evidence with one observation of the members' states.
+        """Update the evidence that the fault took effect with one observation of the members' states, at ``now`` (ns).
 
         ``others`` are the other active injections. ``changing`` are the members on which an action was in progress.
         """
@@ -113,7 +121,10 @@ class InjectionProof:
         return not self.fault.silences and (other.silences or (other.may_end and self.fault.asks_member))
 
     def _observe_toll(self, member: str, states: States, overlapping: Sequence[InjectionProof], now: int) -> None:
-        """Update whether the fault's impact on a member is proved, allowing for stricter overlapping faults."""
+        """Update whether the fault's impact (toll) on a member, such as a lost packet or a reached limit, is proved.
+
+        This allows for ``overlapping`` faults on the same member, whose stricter limits can mask the impact.
+        """
         assert self.toll is not None
         proof, condition = self.members[member], self.condition
         if condition is not None and (silencing := next((one for one in overlapping if one.fault.silences), None)):
@@ -134,7 +145,10 @@ class InjectionProof:
         proof.strictest_at, proof.no_toll = now, no_toll
 
     def cuts_links_of(self, other: InjectionProof) -> bool:
-        """Return whether this injection drops exactly the kind of packets that the other affects, on all the other's links."""
+        """Return whether this network fault drops the packets that the ``other`` one affects, which hides its impact.
+
+        It must drop exactly the same kind of packets, on all of the other fault's links.
+        """
         cuts = [call for call in self.fault.inject(self.aim) if isinstance(call, Shape) and call.policy.cut]
         shapes = [call for call in other.fault.inject(other.aim) if isinstance(call, Shape)]
         return bool(shapes) and all(any(_cut_covers(cut, shape) for cut in cuts) for shape in shapes)
@@ -151,6 +165,9 @@ class InjectionProof:
 
 
 def _cut_covers(cut: Shape, shape: Shape) -> bool:
-    """Return whether ``cut`` drops the same kind of packets that ``shape`` affects, on all the links of ``shape``."""
+    """Return whether the network rule ``cut`` drops the packets that the rule ``shape`` would affect.
+
+    Both must select the same kind of packets from the same sender, and ``cut`` must cover all receivers of ``shape``.
+    """
     same_packets = (cut.policy.only, cut.policy.port) == (shape.policy.only, shape.policy.port)
     return same_packets and cut.member == shape.member and set(cut.towards) >= set(shape.towards)

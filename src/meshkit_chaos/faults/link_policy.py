@@ -68,7 +68,7 @@ class LinkPolicy(Struct, frozen=True, kw_only=True):
 
 
 def beyond_netem(policy: LinkPolicy) -> str:
-    """Return a message if a link policy uses a feature that is not supported with netem, otherwise ""."""
+    """Return why Linux netem cannot apply a network fault's packet rules (``policy``), or "" if it can."""
     if policy.loss_burst != 1:
         return "loss in bursts is not supported with netem"
     if policy.jitter.ns and policy.distribution != "uniform":

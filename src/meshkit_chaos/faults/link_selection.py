@@ -40,9 +40,9 @@ PEERS: Final = Parameter(
 
 
 def _select_peers(aim: Aim) -> tuple[str, ...]:
-    """Return the names at the far end of the affected links, from ``peers`` or ``links``.
+    """Return the members, clients or dependencies at the far end of the links that a network fault affects.
 
-    Raises ValueError if there are none.
+    They come from the parameter ``peers`` or ``links`` of the injection (``aim``). Raises ValueError if there are none.
     """
     if "peers" in aim.parameters:
         peers = aim.named("peers")
@@ -64,7 +64,11 @@ def _select_peers(aim: Aim) -> tuple[str, ...]:
 
 
 def _directed_links(aim: Aim, inside: tuple[str, ...], outside: tuple[str, ...]) -> Links:
-    """Yield each sender with its receivers: from ``inside`` to ``outside``, the reverse, or both, as ``way`` specifies."""
+    """Yield each sender with its receivers, for the traffic between two groups that a network fault affects.
+
+    The parameter ``way`` of the injection (``aim``) selects the direction: from ``inside`` to ``outside``, the reverse, or
+    both.
+    """
     if aim.text("way") in {"both", "out"}:
         yield from ((member, tuple(peer for peer in outside if peer != member)) for member in inside)
     if aim.text("way") in {"both", "in"}:
@@ -72,7 +76,10 @@ def _directed_links(aim: Aim, inside: tuple[str, ...], outside: tuple[str, ...])
 
 
 def links_of_targets(aim: Aim) -> Links:
-    """Return the links between each target and its selected peers, including the other targets."""
+    """Return the (sender, receivers) pairs that a network fault's injection (``aim``) affects.
+
+    These are the links between each target and its selected peers, including the other targets.
+    """
     peers = _select_peers(aim)
     receivers_of: dict[str, set[str]] = {}
     for sender, receivers in _directed_links(aim, aim.targets, peers):
@@ -85,7 +92,11 @@ def links_of_targets(aim: Aim) -> Links:
 
 
 def links_across_partition(aim: Aim) -> Links:
-    """Return the links between the targets and the other side of a partition, except those of the bridges."""
+    """Return the (sender, receivers) pairs that one injection (``aim``) of a network partition cuts.
+
+    These are the links between the targets and the other side. Bridges, the members that both sides can still reach, are left
+    out.
+    """
     peers = _select_peers(aim)
     rest = tuple(peer for peer in peers if peer not in aim.targets)
     named = aim.named("bridge")

@@ -4,7 +4,10 @@ from enum import StrEnum
 
 
 class Figure(StrEnum):
-    """A key of ``Reading.figures``. The values are stored in journals, so they must not change."""
+    """The names of the measurements, such as CPU share or free bytes, that show whether a fault took effect.
+
+    They are the keys of ``Reading.figures``. The values are stored in journals, so they must not change.
+    """
 
     CPU_SHARE_LIMIT = "share at most"
     CPU_SHARE = "share"

@@ -69,7 +69,10 @@ class Shape(Struct, frozen=True, kw_only=True, tag_field="lever", tag="shape"):
 
 
 class Unshape(Struct, frozen=True, kw_only=True, tag_field="lever", tag="unshape"):
-    """Remove the link policy named ``layer`` from the member. This does nothing if there is no such policy."""
+    """Remove a network fault's packet rules (the link policy named ``layer``) from the member.
+
+    This does nothing if there is no such policy.
+    """
 
     member: str
     layer: str
@@ -106,7 +109,9 @@ class Impose(Struct, frozen=True, kw_only=True, tag_field="lever", tag="impose")
 
 
 class Lift(Struct, frozen=True, kw_only=True, tag_field="lever", tag="lift"):
-    """Remove the condition named ``layer`` from the member. This does nothing if there is no such condition.
+    """Remove a resource limit or other condition, named ``layer``, from the member.
+
+    This does nothing if there is no such condition.
 
     ``named``: the custom action that applied the condition, so that it can be undone from the journal alone.
     """
@@ -135,7 +140,10 @@ _NAMES: Final[dict[type[LeverCall], LeverName]] = {
 
 
 def lever_name(call: LeverCall) -> LeverName:
-    """Return the name of the action in a call. A call that applies a condition has the condition's name."""
+    """Return the name of the action (lever) that a call runs on a member, such as ``kill``.
+
+    A call that applies a resource limit or other condition has that condition's name, such as ``limit-cpu``.
+    """
     return condition_name(call.condition) if isinstance(call, Impose) else _NAMES[type(call)]
 
 

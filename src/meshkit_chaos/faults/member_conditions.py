@@ -122,13 +122,13 @@ CONDITION_NAMES: Final[tuple[ConditionName, ...]] = get_args(ConditionName)
 
 
 def condition_name(condition: Condition) -> ConditionName:
-    """Return the name of the action that applies a condition."""
+    """Return the name of the action, such as ``limit-cpu``, that applies a resource limit or other condition."""
     name: ConditionName = condition.__struct_config__.tag  # type: ignore[assignment]  # a test checks every tag
     return name
 
 
 def may_be_stricter(other: Condition, limit: Condition) -> bool:
-    """Return whether ``other`` limits the same resource as ``limit`` and may be stricter.
+    """Return whether ``other`` limits the same resource, such as CPU or memory, as ``limit``, and may be stricter.
 
     Of two limits in different units, either may be the stricter.
     """
@@ -150,7 +150,10 @@ def may_be_stricter(other: Condition, limit: Condition) -> bool:
 
 
 class Reading(Struct, frozen=True, kw_only=True):
-    """An observation of an active condition on a member: the action that applied it, and the measured figures."""
+    """The measurements that show how an active resource limit or other fault condition affects a member.
+
+    ``lever`` is the action that applied the condition, and ``figures`` holds the measured values by name.
+    """
 
     lever: ConditionName
     figures: dict[str, float] = {}
@@ -159,10 +162,14 @@ class Reading(Struct, frozen=True, kw_only=True):
 
     @classmethod
     def of(cls, lever: ConditionName, figures: Mapping[Figure, float], *, unmeasured: str = "") -> Reading:
-        """Build a reading from typed figures."""
+        """Build the measurements of a fault's condition on a member, such as a CPU limit, from values with enum keys.
+
+        ``lever`` is the action that applied the condition. ``unmeasured`` is the reason, if any, why the values cannot show
+        whether the member reached the limit.
+        """
         return cls(lever=lever, figures={figure.value: value for figure, value in figures.items()}, unmeasured=unmeasured)
 
     @property
     def measured(self) -> Mapping[Figure, float]:
-        """``figures`` with typed keys, so that mypy rejects a misspelt name."""
+        """The measured values (``figures``), typed with enum keys so that mypy rejects a misspelt name."""
         return cast("Mapping[Figure, float]", self.figures)

@@ -42,10 +42,14 @@ def _delay_parameter(doc: str, *, default: str | None = None) -> Parameter:
 
 
 def make_network_inject(links: Callable[[Aim], Links], policy: Callable[[Aim], LinkPolicy]) -> Calls:
-    """Return a network fault's ``inject`` function, which applies the policy to each link as one layer."""
+    """Return a network fault's ``inject`` function, which applies packet rules to each affected link.
+
+    ``links`` and ``policy`` compute the links and the rules from an injection's targets and parameters. The rules are named
+    after the injection, so that they can be removed independently of other faults.
+    """
 
     def calls(aim: Aim) -> tuple[LeverCall, ...]:
-        """Return one ``Shape`` call for each sender of the affected links."""
+        """Return the actions that apply a network fault's packet rules, one for each sender that the injection affects."""
         link_policy = policy(aim)
         return tuple(
             Shape(
@@ -68,12 +72,19 @@ def _derive_seed(aim: Aim, sender: str) -> int:
 
 
 def make_network_revert(links: Callable[[Aim], Links]) -> Calls:
-    """Return a network fault's ``revert`` function, which removes its layer from each link."""
+    """Return a network fault's ``revert`` function, which removes its packet rules from each affected sender.
+
+    ``links`` computes the senders and receivers from an injection's targets and parameters.
+    """
     return lambda aim: tuple(Unshape(member=sender, layer=aim.node) for sender, receivers in links(aim) if receivers)
 
 
 def make_network_effect(links: Callable[[Aim], Links], check: CountsCheck) -> Effect:
-    """Return an effect function that requires the layer on all of a target's links, and packet counts that pass ``check``."""
+    """Return a function that verifies that a network fault took effect on a target.
+
+    The fault's packet rules must be active on all of the target's affected ``links``, and their packet counts must pass
+    ``check``.
+    """
 
     def effect(aim: Aim, member: str, before: States, after: States) -> str | None:
         """Return None if the network fault took effect on the member, or else the reason why not."""
@@ -95,8 +106,10 @@ def make_network_effect(links: Callable[[Aim], Links], check: CountsCheck) -> Ef
 
 
 def _sum_counts(counts: list[PacketCounts]) -> PacketCounts:
+    """Add up the packet counts of a network fault over several links."""
+
     def total(name: str) -> int | None:
-        """Return the sum of one counter, or None if any link does not report it."""
+        """Return the sum of the named packet counter over all links, or None if any link does not report it."""
         numbers = [getattr(one, name) for one in counts]
         return None if any(number is None for number in numbers) else sum(numbers)
 
@@ -117,10 +130,10 @@ def _check_packets_matched(counts: PacketCounts) -> str | None:
 
 
 def make_counter_check(counter: str, verb: str) -> CountsCheck:
-    """Return a check that the named packet counter is above zero.
+    """Return a function that verifies that a network fault affected packets: the named ``counter`` must be above zero.
 
-    If the environment cannot measure that counter, it is enough that packets matched the fault. ``verb`` is used in the
-    message.
+    If the environment cannot measure that counter, it is enough that packets matched the fault. ``verb``, such as "dropped", is
+    used in the message.
     """
 
     def check(counts: PacketCounts) -> str | None:
@@ -142,15 +155,17 @@ def _check_rate_limited(counts: PacketCounts) -> str | None:
 
 
 def _constant_policy(policy: LinkPolicy) -> Callable[[Aim], LinkPolicy]:
-    """Return a function that gives the same link policy for every injection."""
+    """Return a function that gives the same packet rules for every injection of a network fault."""
     return lambda _: policy
 
 
 def _blocked_port_policy(aim: Aim) -> LinkPolicy:
+    """Build the packet rules that drop all traffic on the targets' port, for one injection of ``port-blocked``."""
     return LinkPolicy(cut=True, only="port", port=aim.text("port"), port_of=aim.targets)
 
 
 def _latency_policy(aim: Aim) -> LinkPolicy:
+    """Build the packet rules (delay and jitter) for one injection of the ``latency`` fault, from its parameters."""
     return LinkPolicy(
         delay=aim.duration("delay"),
         jitter=aim.duration("jitter"),
@@ -160,7 +175,7 @@ def _latency_policy(aim: Aim) -> LinkPolicy:
 
 
 def _distribution(aim: Aim) -> Distribution:
-    """Return the ``distribution`` parameter of a latency fault."""
+    """Return the statistical distribution of the jitter for one injection (``aim``) of the ``latency`` fault."""
     return cast("Distribution", aim.text("distribution"))  # one of the parameter's choices
 
 
@@ -175,10 +190,10 @@ def _network_fault(
     toll: tuple[CountsCheck, str],
     links: Callable[[Aim], Links] = links_of_targets,
 ) -> Fault:
-    """Define a network fault from its link policy and the links that it affects.
+    """Define a network fault from functions that compute its packet rules (``policy``) and the affected ``links``.
 
-    ``effect`` must be observed soon after the injection, and ``toll`` at some time before the revert. Each is a check with its
-    description.
+    ``effect`` must be observed soon after the injection. ``toll`` is the impact, such as a dropped packet, which must be
+    observed at some time before the revert. Each is a check of packet counts with its description.
     """
     return Fault(
         kind=kind,
@@ -199,6 +214,7 @@ def _network_fault(
 
 
 def _reordering_policy(aim: Aim) -> LinkPolicy:
+    """Build the packet rules for one injection of the ``reordering`` fault. Raises ValueError for a share of 100%."""
     if aim.ratio("share").value == 1:
         raise ValueError("the share of reordered packets must be below 100%, so that there are packets to overtake")
     return LinkPolicy(reorder=aim.ratio("share"), delay=aim.duration("delay"))

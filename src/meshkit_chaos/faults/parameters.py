@@ -129,7 +129,7 @@ class Parameter:
 
     @property
     def has_degrees(self) -> bool:
-        """Whether the parameter is numeric, so that its values can be ordered and interpolated."""
+        """Whether the fault parameter is numeric, so that its values can be ordered and interpolated."""
         return self.type not in {"choice", "flag", *_TEXT_VALIDATORS}
 
     def number(self, value: ParameterValue) -> float:
@@ -209,6 +209,7 @@ class Parameter:
 
 
 def _format_value(value: ParameterValue) -> str:
+    """Format a fault parameter's value for an error message, without trailing zeros."""
     return f"{value:g}" if isinstance(value, float) else str(value)
 
 

@@ -12,12 +12,12 @@ from meshkit_chaos.faults.parameters import Parameter
 
 
 def for_each_target(*actions: Callable[[str], LeverCall]) -> Calls:
-    """Return a function that builds the same action calls for every target, one target after another."""
+    """Return a fault's inject or revert function, which runs the given actions on one target after another."""
     return lambda aim: tuple(lever(member) for member in aim.targets for lever in actions)
 
 
 def make_state_effect(compare: Callable[[MemberState, MemberState], str | None]) -> Effect:
-    """Return an effect function that only compares a member's state before and after the injection."""
+    """Return a function that verifies that a fault took effect, by comparing a member's state before and after it."""
 
     def effect(aim: Aim, member: str, before: States, after: States) -> str | None:
         """Return None if the fault took effect on the member, or else the reason why not."""
@@ -90,12 +90,16 @@ DRAIN: Final = Parameter(
 
 
 def _reject_single_process_drain(aim: Aim) -> None:
-    """Raise ValueError if ``drain`` is combined with a single process, because only a whole member can drain."""
+    """Raise ValueError if a ``stop`` fault both sets ``drain`` and targets a single process of a member.
+
+    Only a whole member can be drained.
+    """
     if "drain" in aim.parameters and aim.parameters.keys() & {one.name for one in PROCESS_PARAMETERS}:
         raise ValueError("a single process of a member cannot be drained; remove `drain`, or stop the whole member")
 
 
 def _build_stop_call(aim: Aim, member: str) -> Stop:
+    """Build the action that stops a member gracefully, and drains it first if the injection (``aim``) sets ``drain``."""
     return Stop(member, drain="drain" in aim.parameters)
 
 

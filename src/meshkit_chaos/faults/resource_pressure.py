@@ -82,7 +82,7 @@ _SLACK_S: Final = 0.2
 
 
 def _check_cpu_limit_applied(aim: Aim, reading: Reading) -> str | None:
-    """Return a message unless the requested CPU limit applies to all the member's processes, otherwise None."""
+    """Return None if the fault's CPU limit applies to all the member's processes, or else the reason why not."""
     at_most, outside = reading.measured[Figure.CPU_SHARE_LIMIT], reading.measured[Figure.PROCESSES_OUTSIDE]
     if at_most > aim.ratio("share").value + 0.001:
         return f"the member may still use {at_most:.0%} of a CPU"
@@ -249,7 +249,7 @@ MEMORY_PRESSURE: Final = Fault(
 
 
 def require_exactly_one(aim: Aim, *names: str) -> None:
-    """Raise ValueError unless exactly one of the named parameters is set."""
+    """Raise ValueError unless a fault injection (``aim``) sets exactly one of the named parameters."""
     if len([name for name in names if name in aim.parameters]) != 1:
         raise ValueError(f"set either {' or '.join(names)} under `with`")
 
@@ -291,7 +291,7 @@ def _check_io_throttled(aim: Aim, reading: Reading) -> str | None:
 
 
 def _requested_io_limits(aim: Aim) -> dict[Figure, int]:
-    """Return the limits per second that an injection sets, under the keys ``bytes`` and ``operations``."""
+    """Return the disk I/O limits, in bytes or operations per second, that a fault injection (``aim``) requests."""
     found = {Figure.BYTES_PER_SECOND: aim.size("rate")} if "rate" in aim.parameters else {}
     return {**found, **({Figure.OPERATIONS_PER_SECOND: aim.integer("operations")} if "operations" in aim.parameters else {})}
 

@@ -8,9 +8,9 @@ from meshkit_chaos.faults.member_actions import LeverCall, Shape, lever_name
 
 
 def require_calls_on_targets(fault: Fault, aim: Aim, calls: tuple[LeverCall, ...]) -> None:
-    """Raise EnvironmentProblem if a call uses an undeclared action, or affects a member outside the blast radius.
+    """Raise EnvironmentProblem if a fault's ``calls`` use an undeclared action, or affect a member that is no target.
 
-    Actions may run only on targets. The exception is a network fault, which may also affect what other members send to a
+    ``aim`` holds the injection's targets. The exception is a network fault, which may also affect what other members send to a
     target.
     """
     for call in calls:

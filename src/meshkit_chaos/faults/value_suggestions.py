@@ -27,9 +27,10 @@ _DEFAULT_UNITS: Final = {"duration": "s", "ratio": "%", "size": "mb", "rate": "m
 
 
 def meant(parameter: Parameter, value: ParameterValue) -> str:
-    """Return the valid spelling that the user probably meant by a parameter value, or "" if that is unclear."""
+    """Suggest the valid spelling of a fault parameter's value, such as ``4mb`` for ``4MB``; "" if that is unclear."""
 
     def is_valid(proposal: str) -> bool:
+        """Return whether the fault parameter accepts a suggested spelling of its value."""
         return parameter.reason_against(proposal == "true" if parameter.type == "flag" else proposal) is None
 
     return next(filter(is_valid, _candidate_spellings(parameter, value)), "")

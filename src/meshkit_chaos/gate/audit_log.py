@@ -42,7 +42,10 @@ class LogEntry(Struct, frozen=True, kw_only=True):
     hash: str = ""
 
     def mappings(self, key: str) -> list[dict[str, Any]]:
-        """Return the dicts in the list at ``key`` of the body. Other values are skipped, because a log may hold anything."""
+        """Return the dicts in the list that this log entry's ``body`` holds under ``key``.
+
+        Other values are skipped, because a log may hold anything.
+        """
         values = self.body.get(key)
         return [one for one in values if isinstance(one, dict)] if isinstance(values, list | tuple) else []
 
@@ -61,13 +64,16 @@ class VerifiedLog(Struct, frozen=True, kw_only=True):
 
 
 def seal_entry(entry: LogEntry) -> LogEntry:
-    """Return the entry with its ``hash`` field computed."""
+    """Return the gate log entry with its ``hash`` field set to the SHA-256 of its other fields."""
     bare = msgspec.structs.replace(entry, hash="")
     return msgspec.structs.replace(entry, hash=hashlib.sha256(encode(bare)).hexdigest())
 
 
 def verify_log(data: bytes, *, head: str = "") -> VerifiedLog:
-    """Parse a log and check its hash chain. ``head`` is a saved hash that must occur in the chain."""
+    """Parse the gate's append-only log and check its hash chain.
+
+    ``head`` is an entry's hash that someone saved earlier. If it is given, it must occur in the chain.
+    """
     entries: list[LogEntry] = []
     problems: list[str] = []
     *whole, rest = data.split(b"\n")
@@ -87,7 +93,10 @@ def verify_log(data: bytes, *, head: str = "") -> VerifiedLog:
 
 
 def _check_saved_head(entries: list[LogEntry], head: str) -> list[str]:
-    """Return a problem if a saved head is not in the log, or is abbreviated too much to prove anything."""
+    """Return a problem if ``head``, an entry's hash that was saved earlier, is not in the gate log.
+
+    A hash that is abbreviated too much to prove anything is a problem too.
+    """
     if (
         not head
         or head == GENESIS_HASH
@@ -100,7 +109,7 @@ def _check_saved_head(entries: list[LogEntry], head: str) -> list[str]:
 
 
 def _check_entry(entry: LogEntry, line: bytes, *, number: int, before: str) -> list[str]:
-    """Return the problems with one entry's sequence number, previous hash and own hash."""
+    """Check one gate log entry's sequence number, link to the previous entry and own hash, and return the problems."""
     found = []
     if entry.seq != number - 1:
         found.append(f"line {number} has seq {entry.seq}; expected {number - 1}")
@@ -134,7 +143,7 @@ class GateLog:
         return data
 
     def append(self, kind: str, body: dict[str, Any], *, at: int) -> LogEntry:
-        """Append one entry and return it with its hash.
+        """Append one entry with the time ``at`` (ns since the epoch) to the gate log, and return it with its hash.
 
         Raises JournalUnwritable if the file cannot be written, or if the existing log was altered.
         """
@@ -177,6 +186,7 @@ class GateLog:
         return entry
 
     def _write_error(self, error: OSError) -> JournalUnwritable:
+        """Build the error that reports that the gate log file cannot be written."""
         return JournalUnwritable(
             f"{self._path} cannot be written: {error.strerror}", hint="free some disk space, or choose another --log"
         )

@@ -60,7 +60,7 @@ class Backtest(Struct, frozen=True, kw_only=True):
 def run_backtest(
     reader: HistoryReader, policy: Policy, *, since: int | None, before: int | None, sources: ScenarioSources | None = None
 ) -> Backtest:
-    """Replay a policy, without overrides, over every invocation in a time range.
+    """Compute what a gate policy would have decided after each past invocation in a time range, without overrides.
 
     ``sources`` shows which scenarios each branch had at the time.
     """
@@ -101,7 +101,7 @@ def _last_of_each_fanout(invocations: Iterable[PastInvocation]) -> list[PastInvo
 
 
 def _invocation_subject(reader: HistoryReader, invocation: PastInvocation) -> Subject:
-    """Return the build that an invocation tested: its subject labels and the binaries that its runs deployed."""
+    """Return the build that an invocation tested: its labels, such as the commit, and the digests of its binaries."""
     return Subject(pairs=invocation.subject, digests=tuple(sorted(set(_deployed_digests(reader, invocation)))))
 
 

@@ -49,7 +49,10 @@ def describe_missing_runs(comparisons: Sequence[Comparison], own: Sequence[PastS
 
 
 def _can_detect_regression(level: float, old_runs: int, new_runs: int, rules: Regression) -> bool:
-    """Return whether the worst outcome would be significant: all new runs fail, or are slower than all old runs."""
+    """Return whether these numbers of runs are enough to detect a regression at the significance ``level``.
+
+    They are if the worst outcome would be significant: all new runs fail, or all are slower than all old runs.
+    """
     failures = (
         new_runs >= rules.minimum_failures and fisher_min_p_value(old_failures=0, old_runs=old_runs, new_runs=new_runs) <= level
     )
@@ -57,7 +60,7 @@ def _can_detect_regression(level: float, old_runs: int, new_runs: int, rules: Re
 
 
 class ComparedObjective(Struct, frozen=True, kw_only=True):
-    """The comparisons of one objective with earlier releases.
+    """The statistical comparisons of one objective between the build under test and earlier releases.
 
     ``lacks``: why an environment class that the pass relies on cannot be compared. ``pooled``: the clusters that have too few
     runs to be compared separately.
@@ -119,10 +122,10 @@ def _compare_by_window(
     rules: Regression,
     prefix: str,
 ) -> list[Comparison]:
-    """Compare new runs with the earlier runs of the same environment class and injection window.
+    """Test new runs for a regression against earlier runs with the same environment class and injection window.
 
-    ``new`` holds results of a single class. Runs with a fixed injection offset are not compared. ``prefix`` is prepended to
-    each sentence.
+    The injection window is the period in which a run injects its fault at a random offset. Runs with a fixed offset are not
+    compared. ``new`` holds results of a single class. ``prefix`` is prepended to the text of each comparison.
     """
     old = _filter_by_class(earlier, new[0].environment_class)
     windows = [window for window in distinct_windows(new) if window >= 0]
@@ -135,11 +138,12 @@ def _compare_by_window(
 
 
 def _filter_by_class(results: Sequence[PastScenario], environment_class: str) -> list[PastScenario]:
+    """Return the scenario results that ran in the given environment class."""
     return [one for one in results if one.environment_class == environment_class]
 
 
 def _split_false_alarms(rules: Regression, parts: int) -> Regression:
-    """Return the rules with the false alarm rate divided evenly among ``parts`` tests."""
+    """Return the regression settings with the false alarm rate divided evenly among ``parts`` statistical tests."""
     return structs.replace(rules, false_alarms=Ratio(rules.false_alarms.value / parts))
 
 

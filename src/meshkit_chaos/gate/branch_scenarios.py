@@ -32,7 +32,7 @@ _UNKNOWN_BRANCH_REMEDY: Final = (
 def restrict_to_branch(
     evidence: Evidence, reader: HistoryReader, policy: Policy, subject: Subject, sources: ScenarioSources
 ) -> Evidence:
-    """Return the evidence without the scenarios that the build's branch does not have.
+    """Remove from the gate's evidence the required scenarios that do not exist on the build's git branch.
 
     Scenarios that the build failed stay required.
     """
@@ -58,9 +58,9 @@ def restrict_to_branch(
 
 
 def _find_tested_ids(evidence: Evidence, renames: dict[str, str]) -> dict[str, str]:
-    """Map each scenario in git that the build ran only under an earlier or later id to that id.
+    """Find the renamed scenarios that the build ran only under an earlier or later id than the one in git.
 
-    Each tested id is assigned to at most one scenario.
+    The result maps the id in git to the id that was run. Each id that was run is assigned to at most one scenario.
     """
     files, found = evidence.files, dict[str, str]()
     wanted = dict.fromkeys(renames.get(name, name) for selection in evidence.asked for name in selection.scenarios)
@@ -73,7 +73,7 @@ def _find_tested_ids(evidence: Evidence, renames: dict[str, str]) -> dict[str, s
 
 
 def _find_id_on_branch(scenario: str, evidence: Evidence, lookup: BranchScenarioLookup, branches: tuple[str, ...]) -> str:
-    """Return the other id under which the build's branch has a scenario, or an empty string."""
+    """Return the earlier or later id under which the build's branch has a renamed scenario, or an empty string."""
     others = (one for one in evidence.names.get(scenario, ()) if one in evidence.tested or evidence.files is not None)
     return next((one for one in others if lookup.exists_on_any(one, branches)), "")
 
@@ -85,7 +85,10 @@ def _rename_scenarios(selection: SelectedScenarios, renames: dict[str, str]) -> 
 
 
 def _is_required_regardless(evidence: Evidence, scenario: str) -> bool:
-    """Return whether a scenario is required whatever the branch contains, because it failed or lost a result."""
+    """Return whether the gate requires a scenario even if the build's branch does not define it.
+
+    That is so if the build failed the scenario, or if one of its expected results is missing.
+    """
     tested = evidence.tested.get(scenario, ())
     if not tested and evidence.files is not None and not evidence.tested.keys().isdisjoint(evidence.names.get(scenario, ())):
         return False  # it is evaluated under the other id that the build ran
@@ -94,13 +97,16 @@ def _is_required_regardless(evidence: Evidence, scenario: str) -> bool:
 
 
 def candidate_branches(evidence: Evidence, policy: Policy, subject: Subject) -> tuple[str, ...]:
-    """Return the build's protected branch, or else the possible names of the default branch."""
+    """Return the git branches whose scenarios may apply to a build.
+
+    That is the build's own branch if it is protected, and otherwise the possible names of the default branch.
+    """
     own = subject.branch or subject.with_resolved_branch(tested_branches(evidence)).branch
     return (own,) if own and policy.protects(own) else policy.trunks
 
 
 def _remove_absent(selection: SelectedScenarios, absent: frozenset[str]) -> SelectedScenarios:
-    """Remove the absent scenarios from a selection, except those that the requirement names by id."""
+    """Remove the ``absent`` scenario ids from those that a gate requirement selects, unless it names them by id."""
     kept = explicit_scenarios(selection.requirement)
     return structs.replace(selection, scenarios=tuple(one for one in selection.scenarios if one in kept or one not in absent))
 
@@ -132,7 +138,10 @@ class BranchScenarioLookup:
         return self._infer_from_runs(file, scenario, branch) if found is None else found
 
     def _ran_only_on_other_branches(self, scenario: str, branch: str) -> bool:
-        """Return whether only other branches ran a scenario, such as a pull request that adds a scenario file."""
+        """Return whether a scenario has run only on branches or tags other than ``branch`` and the default branches.
+
+        An example is a scenario whose file was added by a pull request.
+        """
         here = (branch, *self._trunks)
         if any(self._reader.results(ResultQuery(scenarios=(scenario,), subject={"branch": one}, newest=1)) for one in here):
             return False
@@ -162,6 +171,7 @@ class BranchScenarioLookup:
         return None
 
     def _recent_invocations(self, branch: str) -> tuple[PastInvocation, ...]:
+        """Return the newest ``MAX_SEARCHED_INVOCATIONS`` invocations that tested builds of a git branch."""
         return tuple(one for one in self._reader.invocations() if one.subject.get("branch") == branch)[
             :MAX_SEARCHED_INVOCATIONS
         ]

@@ -59,7 +59,7 @@ OPEN, BLOCKED, UNPROVEN = 0, 1, 2
 
 
 class Sighting(Struct, frozen=True, kw_only=True):
-    """A reference to one result in the history."""
+    """A short reference to one scenario result in the run history: its invocation, time, verdict and build labels."""
 
     invocation: str
     at: int
@@ -93,8 +93,9 @@ class Comparison(Struct, frozen=True, kw_only=True):
 
 
 class Item(Struct, frozen=True, kw_only=True):
-    """One check that the policy requires. If ``scenario`` is empty, the item is about a whole requirement. If ``requirement``
-    is empty too, it is about the policy.
+    """One check in a gate decision, with its outcome. It is usually about one required scenario.
+
+    If ``scenario`` is empty, the item is about a whole requirement. If ``requirement`` is empty too, it is about the policy.
 
     ``first_bad`` and ``last_good`` refer to the scenario in its environment class, on the branch of the newest result, if it
     passed there. ``remedy``: how to satisfy the check. ``simulated``: the item is based on a simulated environment.
@@ -124,13 +125,14 @@ class Item(Struct, frozen=True, kw_only=True):
 
     @property
     def blocks(self) -> bool:
-        """Whether this item keeps the gate closed."""
+        """Whether this check is in blocking mode and did not pass, so that it keeps the release gate closed."""
         return self.mode == "blocking" and self.code not in PASSING_CODES
 
 
 class OverrideUse(Struct, frozen=True, kw_only=True):
-    """Whether an override was used. ``refusal`` is why it was rejected, or empty if it was used. ``identity``: how the
-    approver's identity was verified.
+    """A gate decision's report on whether one override (an approved exception) was used.
+
+    ``refusal`` is why it was rejected, or empty if it was used. ``identity``: how the approver's identity was verified.
     """
 
     id: str

@@ -22,7 +22,10 @@ _CAPABILITIES: Final = ("network", "clock", "disk", "certificates", "tls")
 
 
 def changed_settings(own: EnvironmentDescription, other: EnvironmentDescription) -> tuple[str, ...]:
-    """Return the keys in which ``other`` configures the system differently. Additional members and variables do not count."""
+    """Return the environment file keys in which ``other`` configures the system under test differently from ``own``.
+
+    Additional members and variables do not count.
+    """
     changed = [key for key in ("command", "env", "files") if _member_values(own, key) - _member_values(other, key)]
     changed += (key for key in ("env", "simulated") if getattr(own, key) != getattr(other, key))
     for key in ("vars", "joined", "binaries"):
@@ -49,7 +52,10 @@ def runs_same_programs(first: EnvironmentDescription, second: EnvironmentDescrip
 def describe_missing_tooling(
     required: EnvironmentDescription, own: EnvironmentDescription, scenario_text: str
 ) -> tuple[str, ...]:
-    """List the keys that ``own`` must copy from ``required``, so that a scenario file runs and its result counts."""
+    """List the keys that a build's environment file, ``own``, must copy from the ``required`` version of that file.
+
+    Without them, the scenario file in ``scenario_text`` would not run, or its result would not count for the gate.
+    """
     missing = list(dict.fromkeys((*_less_strict_keys(required, own), *_missing_capability_keys(required, own, scenario_text))))
     if missing:  # the copied keys may refer to these
         for key in ("vars", "joined", "secrets"):
@@ -58,7 +64,7 @@ def describe_missing_tooling(
 
 
 def _less_strict_keys(required: EnvironmentDescription, own: EnvironmentDescription) -> Iterator[str]:
-    """Yield the environment keys in which ``own`` is less strict than ``required``."""
+    """Yield the keys in which a build's environment file, ``own``, is less strict than the ``required`` version."""
     keys = {"class_name": "class", "settings": required.kind}
     for field, rule in STRICTNESS_RULES[EnvironmentDescription].items():
         wanted, present = getattr(required, field), getattr(own, field)
@@ -75,7 +81,10 @@ def _less_strict_keys(required: EnvironmentDescription, own: EnvironmentDescript
 def _missing_capability_keys(
     required: EnvironmentDescription, own: EnvironmentDescription, scenario_text: str
 ) -> Iterator[str]:
-    """Yield the environment keys that the scenario file may need and that ``own`` lacks or sets differently."""
+    """Yield the environment file keys that a scenario file may need, such as ``network`` or ``ports``.
+
+    Only keys are yielded that the build's environment file, ``own``, lacks or sets differently from ``required``.
+    """
     if not scenario_text:
         return
     yield from (f"`{key}`" for key in _CAPABILITIES if getattr(required, key) and getattr(required, key) != getattr(own, key))

@@ -36,6 +36,7 @@ MAX_DIGEST_RESULTS: Final = 30
 MAX_FAILURES: Final = 10
 """The number of failures read per scenario, however old, so that newer builds cannot hide one."""
 TRAIL_LENGTH: Final = 20
+"""The number of a scenario's newest results that are read to find when a problem began."""
 _FULL_HASH_LENGTH: Final = 40
 MAX_EARLIER_RESULTS: Final = 5
 """The number of earlier results that show a scenario's usual definition if no protected branch has run it."""
@@ -46,7 +47,7 @@ MAX_EXERCISE_RESULTS: Final = 30
 
 
 class SelectedScenarios(Struct, frozen=True, kw_only=True):
-    """A requirement and the ids of the scenarios that it selects."""
+    """A requirement of the gate policy, and the ids of the scenarios that it selects."""
 
     requirement: Requirement
     scenarios: tuple[str, ...]
@@ -185,13 +186,16 @@ def gather_evidence(
 def _add_trunk_selection(
     requirement: Requirement, names: tuple[str, ...], files: ScenarioFiles | None, renamed: Mapping[str, tuple[str, ...]]
 ) -> tuple[str, ...]:
-    """Add the scenarios that a requirement selects on the trunk, under the ids that they have on a release branch."""
+    """Add to the scenario ids in ``names`` those that a gate requirement selects on the default branch.
+
+    The added scenarios get the ids that they have on the build's release branch, where they may be named differently.
+    """
     if files is None or not files.on_trunk:
         return names
     own, trunk = ({one.scenario.id for one in defined} for defined in (files.defined, files.on_trunk))
 
     def own_id(name: str) -> str:
-        """Return the id that a trunk scenario has on the build's branch."""
+        """Return the id that a scenario of the default branch has on the build's branch, where it may be named differently."""
         return name if name in own else next((one for one in renamed.get(name, ()) if one in own - trunk), name)
 
     from_trunk = map(own_id, select_scenarios(requirement, (one.labels for one in files.on_trunk)))
@@ -200,7 +204,7 @@ def _add_trunk_selection(
 
 
 def _find_lost_shards(results: Sequence[PastScenario], files: ScenarioFiles | None) -> tuple[str, ...]:
-    """Describe the shards without a result, for scenario files outside git.
+    """Describe the CI shards (parallel parts of a scenario file) that reported no result, for files outside git.
 
     A run without shards makes up for a lost shard. Missing clusters are left to the requirements to check.
     """
@@ -233,9 +237,9 @@ def _load_trail(
     tested: dict[str, tuple[PastScenario, ...]],
     selections: tuple[SelectedScenarios, ...],
 ) -> dict[str, tuple[PastScenario, ...]]:
-    """Load each suspect scenario's results of any build, up to the newest result of this build.
+    """Load the recent results, from any build, of the scenarios that this build did not pass, by scenario.
 
-    Later results cannot explain that result, so they are left out.
+    They show when a problem began. Results after this build's newest one cannot explain it, so they are left out.
     """
     until: dict[int | None, list[str]] = {}
     queries = []
@@ -274,7 +278,7 @@ def _load_recent_nights(
     *,
     now: int,
 ) -> dict[str, tuple[PastScenario, ...]]:
-    """Load the results of recent nights for the scenarios whose earlier failures can block the build."""
+    """Load the pass and fail results of recent nightly runs, for scenarios whose earlier failures can block the build."""
     with_limit = {name for one in selections if one.requirement.failures for name in one.scenarios}
     limits = [one.requirement.failures or DEFAULT_FAILURE_LIMIT for one in selections if one.scenarios]
     if not limits:
@@ -298,7 +302,10 @@ def _load_recent_nights(
 
 
 def _load_commit_results(reader: HistoryReader, subject: Subject) -> tuple[PastScenario, ...]:
-    """Load the results of the build's commit under any spelling. A short hash is matched against all stored commits."""
+    """Load the scenario results of the build's commit, whether they are stored under its hash, a prefix or a tag.
+
+    A short hash is matched against all stored commits.
+    """
     given = subject.commit.lower()
     short = MIN_HASH_LENGTH <= len(given) < _FULL_HASH_LENGTH and not subject.aliases
     stated = {one.subject.get("commit", "") for one in reader.invocations()} if short else set[str]()
@@ -309,7 +316,7 @@ def _load_commit_results(reader: HistoryReader, subject: Subject) -> tuple[PastS
 
 
 def _load_protected_labels(reader: HistoryReader, policy: Policy, known: tuple[PastScenario, ...]) -> Iterable[PastScenario]:
-    """Yield results that show the labels that scenarios have on protected branches.
+    """Yield past results that show the tags, modules and severity that scenarios have on protected branches.
 
     This stops a build from removing a scenario from a requirement by relabelling it. Only scenarios whose newest labels exclude
     them from a requirement are looked up. If no protected branch has results, earlier results are used.
@@ -346,7 +353,7 @@ def _load_failures(reader: HistoryReader, policy: Policy, scenarios: tuple[str, 
 
 
 def _find_unknown_scenarios(recent: tuple[PastInvocation, ...], subject: Subject, known: set[str]) -> tuple[str, ...]:
-    """Return the scenarios that the build's invocations announced, but that have no result at all in the history."""
+    """Return the scenarios that the build's invocations planned to run, but that have no result at all in the history."""
     announced = (name for one in recent if subject.announced_by(one) for name in one.announced)
     return tuple(dict.fromkeys(name for name in announced if name not in known))
 
@@ -363,7 +370,7 @@ def _group_by_scenario(results: Iterable[PastScenario]) -> dict[str, tuple[PastS
 
 
 def _all_real_results_pass(results: tuple[PastScenario, ...]) -> bool:
-    """Return whether there are results from a real environment, and all of them passed."""
+    """Return whether a scenario has results from a real (not simulated) environment, and all of those passed."""
     real = [one for one in results if not is_simulated_result(one)]
     return bool(real) and all(one.verdict == "pass" for one in real)
 
@@ -383,9 +390,9 @@ def _load_build_results(
     scenarios: tuple[str, ...],
     now: int,
 ) -> tuple[PastScenario, ...]:
-    """Load the build's results, including those marked as invalid.
+    """Load the scenario results that tested the build, including those marked as invalid.
 
-    A result without runs belongs to the build whose invocation announced it.
+    A result without runs has no binaries to match, so it belongs to the build whose invocation planned that scenario.
     """
     candidates = {(one.invocation, one.scenario): one for one in by_commit}
     if policy.match == "digest" and scenarios:
@@ -406,7 +413,7 @@ def _load_build_results(
 def _find_vanished_results(
     reader: HistoryReader, subject: Subject, recent: tuple[PastInvocation, ...], *, found: tuple[PastScenario, ...]
 ) -> dict[str, tuple[PastInvocation, ...]]:
-    """Return, by scenario, the build's invocations that announced the scenario but have no stored result for it."""
+    """Return, by scenario, the build's invocations that planned to run the scenario but have no stored result for it."""
     own = {one.invocation for one in found}
     have = {(one.invocation, one.scenario) for one in found}
     gone: dict[str, tuple[PastInvocation, ...]] = {}
@@ -459,9 +466,9 @@ def _load_baseline(
 def _last_exercised_times(
     reader: HistoryReader, policy: Policy, known: tuple[PastScenario, ...], *, now: int
 ) -> dict[str, int | None]:
-    """Return, by module, when a scenario last tested it with a fault and passed or failed.
+    """Return, for each code module that the policy lists, when a scenario last tested it with a fault.
 
-    Results dated in the future are ignored.
+    Only results that passed or failed count, and results dated in the future are ignored.
     """
     found = {}
     for module in policy.exercised_within:

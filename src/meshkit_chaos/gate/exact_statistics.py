@@ -70,6 +70,7 @@ def fisher_power(min_failures: int | None, *, new_runs: int, failure_rate: float
 
 
 def _binomial_probability(k: int, n: int, chance: float) -> float:
+    """Return the probability of exactly ``k`` successes in ``n`` attempts that each succeed with ``chance``."""
     if chance in (0, 1):
         return float(k == n * chance)
     try:
@@ -86,7 +87,10 @@ def is_certainly_longer(first: TimeInterval, second: TimeInterval) -> bool:
 
 
 def count_slower_pairs(old: Sequence[TimeInterval], new: Sequence[TimeInterval]) -> int:
-    """Count the (new, old) pairs in which the new time is certainly longer."""
+    """Count the pairs of a new and an old measured duration in which the new one is certainly longer.
+
+    Each duration is known only as an interval, so the intervals must not overlap.
+    """
     ends = sorted(one.hi for one in old if one.hi is not None)
     return sum(bisect_right(ends, one.lo) if one.hi is None else bisect_left(ends, one.lo) for one in new)
 
@@ -124,9 +128,10 @@ def rank_power(level: float, *, old_runs: int, new_runs: int, slower: float) -> 
 
 @lru_cache(maxsize=256)
 def rank_critical_pairs(level: float, *, old_runs: int, new_runs: int) -> int | None:
-    """Return in how many (new, old) pairs the new run must be slower for the rank test to reach ``level``.
+    """Return the critical value of the Mann-Whitney rank test at the significance ``level``.
 
-    Assumes no ties. Returns None if even all pairs are too few.
+    That is the number of (new, old) pairs of runs in which the new run must be slower. Assumes no ties. Returns None if even
+    all pairs are too few.
     """
     tail, orderings = 0, comb(old_runs + new_runs, new_runs)
     counts = _rank_null_counts(old_runs, new_runs)
@@ -141,10 +146,10 @@ def rank_critical_pairs(level: float, *, old_runs: int, new_runs: int) -> int | 
 
 @lru_cache(maxsize=32)
 def _rank_null_counts(old_runs: int, new_runs: int) -> tuple[int, ...]:
-    """Return the number of orderings in which the new runs are slower in 0, 1, 2 … pairs.
+    """Return the null distribution of the Mann-Whitney rank test, as counts.
 
-    These are the coefficients of the Gaussian binomial: the product of ``(1 - q**(many + i)) / (1 - q**i)``, for i from 1 to
-    few.
+    Entry n is the number of orderings of all runs in which the new run is the slower one in exactly n (new, old) pairs. These
+    are the coefficients of the Gaussian binomial: the product of ``(1 - q**(many + i)) / (1 - q**i)``, for i from 1 to few.
     """
     few, many = sorted((old_runs, new_runs))
     counts = [1]
@@ -158,7 +163,10 @@ def _rank_null_counts(old_runs: int, new_runs: int) -> tuple[int, ...]:
 
 @lru_cache(maxsize=256)
 def _lehmann_distribution(k: float, *, old_runs: int, new_runs: int) -> dict[int, float]:
-    """Return the probability of each number of slower (new, old) pairs under Lehmann's alternative."""
+    """Return the distribution of the rank test's statistic if a new duration is like the longest of ``k`` old ones.
+
+    This is Lehmann's alternative. The result maps each number of pairs in which the new run is slower to its probability.
+    """
     states: dict[tuple[int, int], dict[int, float]] = {(new_runs, old_runs): {0: 1.0}}
     for step in range(old_runs + new_runs):
         nexts: dict[tuple[int, int], dict[int, float]] = {}

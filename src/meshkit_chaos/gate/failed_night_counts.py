@@ -13,15 +13,18 @@ _DAY: Final = 24 * _HOUR
 
 
 def first_night_start(limit: FailureLimit, *, now: int) -> int:
-    """Return when the oldest night that counts for a failure limit began, in ns.
+    """Return the start, in ns, of the period in which a scenario's failed nightly runs count towards ``limit``.
 
-    A night lasts from noon to noon UTC, so that midnight does not split it.
+    The period covers the last ``limit.nights`` nights. A night lasts from noon to noon UTC, so that midnight does not split it.
     """
     return (_night_number(now) - limit.nights + 1) * _DAY + 12 * _HOUR
 
 
 def tally_nights(results: Iterable[PastScenario], limit: FailureLimit, *, now: int) -> tuple[tuple[PastScenario, ...], int]:
-    """Return the newest failure of each recent failed night, newest first, and the number of nights with results."""
+    """Group a scenario's recent results by night (noon to noon UTC), to check the limit on failed nightly runs.
+
+    Returns the newest failure of each night with a failure, newest first, and the number of nights with any result.
+    """
     since = first_night_start(limit, now=now)
     tried = [one for one in results if since <= one.at]
     failed = {_night_number(one.at): one for one in sorted(tried, key=lambda one: one.at) if one.verdict == "fail"}
@@ -29,5 +32,5 @@ def tally_nights(results: Iterable[PastScenario], limit: FailureLimit, *, now: i
 
 
 def _night_number(at: int) -> int:
-    """Return the number of the noon-to-noon UTC night that contains a time in ns."""
+    """Return the index, counted from the epoch, of the 24 hours from noon to noon UTC that contain a time."""
     return (at - 12 * _HOUR) // _DAY

@@ -34,7 +34,7 @@ _ONE_NIGHT_NS = 86_400 * 10**9
 
 
 def check_failure_rate(case: RequiredScenario, policy: Policy) -> Item | None:
-    """Return a failing item if a scenario that the build passed has failed in too many recent nights."""
+    """Return a failed gate check if a scenario that the build passed has failed in too many recent nightly runs."""
     limit = effective_failure_limit(case)
     failed, tried = find_failed_nights(case, policy)
     if limit is None or len(failed) <= limit.at_most or case.nightly_overrides:
@@ -75,7 +75,7 @@ def check_failure_rate(case: RequiredScenario, policy: Policy) -> Item | None:
 
 
 def _split_by_failing_file(case: RequiredScenario, failed: Sequence[PastScenario]) -> list[RequiredScenario]:
-    """Split a required scenario by the files in which it failed, if several files have its id.
+    """Return one copy of a required scenario for each scenario file in which it failed, if several files define its id.
 
     Only the runs of a file that failed can show that its defect is fixed.
     """
@@ -88,9 +88,10 @@ def _split_by_failing_file(case: RequiredScenario, failed: Sequence[PastScenario
 
 
 def _weakest_fix_evidence(case: RequiredScenario, policy: Policy, limit: FailureLimit) -> tuple[int, int, str]:
-    """Return the fewest passing injections since a failure, that failure's window, and its cluster.
+    """Return how well the fix of a scenario's nightly failure is confirmed, in the cluster with the least evidence.
 
-    The cluster is empty unless it must pass separately.
+    The result is the number of fault injections that have passed since the failure, the period in ns over which their injection
+    times must be spread, and the cluster. The cluster is empty unless it must pass separately.
     """
     counting, since = _relevant_nightly_results(case, policy), first_night_start(limit, now=case.now)
     failing = {cluster_of(one) for one in counting if one.verdict == "fail" and one.at >= since}
@@ -105,9 +106,10 @@ def _weakest_fix_evidence(case: RequiredScenario, policy: Policy, limit: Failure
 
 
 def _results_leading_to(subject: Subject, results: Sequence[PastScenario]) -> Sequence[PastScenario]:
-    """Return all failures, and the passes of the commits between the failure and the build.
+    """Keep the results that show whether the build has a defect: all failures, and the passes of relevant commits.
 
-    Other commits may lack the defect, or have a fix that the build lacks.
+    Those are the commits between the failure and the build. Other commits may lack the defect, or have a fix that the build
+    lacks.
     """
     if not subject.ancestors:
         return results
@@ -122,7 +124,7 @@ def _results_leading_to(subject: Subject, results: Sequence[PastScenario]) -> Se
 
 
 def effective_failure_limit(case: RequiredScenario) -> FailureLimit | None:
-    """Return the limit on failed nights that applies to a scenario, or None.
+    """Return the limit on how many recent nightly runs of a scenario may have failed, or None if there is none.
 
     Without a limit in the policy, a failure at a random injection offset counts until enough injections have passed. A build
     whose own failure was accepted is exempt, because it did not pass by luck.
@@ -132,13 +134,19 @@ def effective_failure_limit(case: RequiredScenario) -> FailureLimit | None:
 
 
 def find_failed_nights(case: RequiredScenario, policy: Policy) -> tuple[tuple[PastScenario, ...], int]:
-    """Return one failure per recent failed night on the build's branch, and the number of nights with results."""
+    """Return a scenario's failures in recent nightly runs on the build's branch, and how many nights had results.
+
+    There is one failure for each night in which the scenario failed.
+    """
     limit = effective_failure_limit(case)
     return tally_nights(_relevant_nightly_results(case, policy), limit, now=case.now) if limit is not None else ((), 0)
 
 
 def check_remaining_allowance(entry: Override, case: RequiredScenario, policy: Policy) -> OverrideRejection | None:
-    """Reject an override for failed nights if the build's later failures exceed the rest of its accepted count."""
+    """Reject an override for failed nightly runs if the build's own later failures exceed what it still accepts.
+
+    The override accepts a fixed number of failures, and the nights that failed before it was created use up part of that.
+    """
     own, earlier = (tuple(one for one in results if one.at < entry.created) for results in (case.own, case.nights))
     at_creation = replace(case, own=own, nights=earlier)
     failed, _ = find_failed_nights(at_creation, policy)
@@ -154,7 +162,7 @@ def check_remaining_allowance(entry: Override, case: RequiredScenario, policy: P
 
 
 def _relevant_nightly_results(case: RequiredScenario, policy: Policy) -> Sequence[PastScenario]:
-    """Return the recent results that count for the build's branch.
+    """Return a scenario's recent nightly results that count towards the failure limit on the build's branch.
 
     An unprotected branch shares the results of the protected ones. If the policy sets no limit, only results with injection
     offsets count, evaluated with the current limits.
@@ -178,7 +186,7 @@ def _relevant_nightly_results(case: RequiredScenario, policy: Policy) -> Sequenc
 
 
 def apply_nightly_overrides(item: Item, case: RequiredScenario) -> Item:
-    """Mark a passing item as waived if overrides accept the scenario's failed nights."""
+    """Mark a passing gate check as waived if overrides accept the scenario's failures in recent nightly runs."""
     if not case.nightly_overrides or item.code not in PASSING_CODES:
         return item
     entry, used = case.nightly_overrides[0], (one.id for one in case.nightly_overrides)

@@ -78,7 +78,7 @@ Instant = Annotated[
 
 
 class AlternativeText(StrictModel):
-    """The slowdown for which the statistical power is reported."""
+    """The YAML keys that define the hypothetical regression for which a comparison's statistical power is reported."""
 
     fails: PositiveShare | None = optional_key("The failure rate of a regressed build.", Alternative.fails)
     slower: PositiveShare | None = optional_key(
@@ -281,7 +281,7 @@ class GateText(StrictModel):
 
 
 class AcceptedText(StrictModel):
-    """The worst value that the override accepts. Set exactly one of the two keys."""
+    """The worst result that a gate override accepts: a recovery time or a number of failed runs. Set exactly one key."""
 
     within: PositiveDuration | None = optional_key(
         "Accept a recovery time of up to this duration. Every run must have a measured time.", examples=["9s"]
@@ -290,6 +290,7 @@ class AcceptedText(StrictModel):
 
     @model_validator(mode="after")
     def _require_exactly_one_key(self) -> AcceptedText:
+        """Validate that exactly one of ``within`` and ``failing_runs`` is set."""
         if (self.within is None) != (self.failing_runs is None):
             return self
         got = "neither" if self.within is None else "both"
@@ -310,6 +311,7 @@ class ProofText(StrictModel):
 
     @model_validator(mode="after")
     def _require_exactly_one_key(self) -> ProofText:
+        """Validate that exactly one of ``review``, ``environment`` and ``signature`` is set."""
         given = [name for name in ("review", "environment", "signature") if getattr(self, name) is not None]
         if len(given) == 1:
             return self
@@ -345,7 +347,7 @@ class OverrideText(StrictModel):
 
 
 class RevokedText(StrictModel):
-    """Ends an override immediately. A revocation does not need a second person's approval."""
+    """A revocation, which ends a gate override immediately. It does not need a second person's approval."""
 
     id: Identifier = required_key("The id of the override to revoke.", examples=["slow-leader-1-4-2"])
     by: Line = required_key("The person who revokes the override.", examples=["bo"])

@@ -11,11 +11,12 @@ from meshkit_chaos.history.results_by_cluster import cluster_series
 
 
 def find_streak_bounds(case: RequiredScenario, code: ItemCode) -> tuple[Sighting | None, Sighting | None]:
-    """Return the first bad result of the current streak and the good one before it, in the same class and cluster.
+    """Return the result with which a scenario's current streak of bad results began, and the good result before it.
 
-    The branch of the newest result is searched first, and all branches only if the scenario never passed there, so that runs of
-    an old release neither end nor precede a streak. If a pass followed the failure, the streak that it ended is used. A
-    regression has neither bound, because every run passed. Commits that git shows not to be ancestors of the build are ignored.
+    Only results of the same environment class and cluster count. The branch of the newest result is searched first, and all
+    branches only if the scenario never passed there, so that runs of an old release neither end nor precede a streak. If a pass
+    followed the failure, the streak that it ended is used. A regression has neither bound, because every run passed. Commits
+    that git shows not to be ancestors of the build are ignored.
     """
     if code == "regression":
         return None, None
@@ -30,7 +31,10 @@ def find_streak_bounds(case: RequiredScenario, code: ItemCode) -> tuple[Sighting
 def _scan_streak(
     case: RequiredScenario, code: ItemCode, trail: Iterable[PastScenario]
 ) -> tuple[Sighting | None, Sighting | None]:
-    """Scan results from newest to oldest, and return the first bad result of the streak and the good one before it."""
+    """Find where a scenario's streak of bad results began, in ``results`` that are ordered newest first.
+
+    Returns the oldest bad result of the streak, and the good result before it.
+    """
     first_bad = None
     for result in trail:
         if not passed_without_override(case, result):

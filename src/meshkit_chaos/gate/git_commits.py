@@ -23,7 +23,7 @@ def full_hash(name: str, folder: Path) -> str:
 
 
 def pin_subject(labels: dict[str, str], folder: Path) -> dict[str, str]:
-    """Return subject labels in the form in which they are stored, with movable git names resolved.
+    """Return the labels that identify a build, with git names that can move replaced, ready to be stored.
 
     A ref given as ``commit`` becomes its hash, and a tag given as ``branch`` becomes ``tag``. Hashes, and values that git does
     not know, stay unchanged.
@@ -51,7 +51,7 @@ def _resolve_tag(name: str, folder: Path) -> str:
 
 
 def with_git_details(subject: Subject, folder: Path) -> Subject:
-    """Return the subject with its commit's full hash, date and ancestors, and the names that now point to it."""
+    """Return the build under test with its commit's full hash, date, ancestors and current names filled in from git."""
     given = subject.commit.strip()
     if not (whole := full_hash(given, folder)):
         return subject

@@ -35,10 +35,10 @@ _WAS_PATTERN: Final = "(^|[^[:alnum:]_])was[\"']?[[:space:]]*:"
 _MAX_RENAMES: Final = 20
 """The number of commits that are searched for earlier ids: the newest that added or removed a ``was``."""
 _MOST_RELABELS: Final = 50
-"""The number of commits to scenario files, the newest, that are searched for the labels of a scenario that failed."""
+"""The number of newest commits to scenario files that are searched for the labels of a scenario that failed."""
 _MAX_MOVES: Final = 500
 _MAX_VERSIONS: Final = 20
-"""The number of versions of an environment file, the newest, that a run is compared with."""
+"""The number of an environment file's newest versions that a run is compared with."""
 
 
 class GitScenarios:
@@ -87,11 +87,11 @@ class GitScenarios:
                 yield commit, version
 
     def with_env_option(self, defined: DefinedScenario, path: str) -> DefinedScenario:
-        """Return a required scenario with the files that a run with ``--env path`` must restore."""
+        """Return a required scenario with the list of files to restore from git before it is rerun with ``--env path``."""
         return self._restores().with_env_option(defined, path)
 
     def find_committed(self, ran: RecordedScenarios, scenario: str, branch: str) -> CommittedScenario | None:
-        """Return a branch's version of a recorded scenario and its environment, or None if the branch lacks the scenario."""
+        """Return how a git branch defines a scenario that was run, and its environment, or None if the branch lacks it."""
         if (found := self.files(branch).find(scenario, file=ran.file)) is None:
             return None
         used = ran.environments.get(scenario)
@@ -107,7 +107,7 @@ class GitScenarios:
     def _required_environment(
         self, ran: RecordedScenarios, used: EnvironmentDescription, found: DefinedScenario
     ) -> EnvironmentDescription | None:
-        """Return the committed environment that a run's environment must be compared with.
+        """Return the environment file in git that a run's environment, ``used``, must be at least as strict as.
 
         ``--env`` is the operator's choice. But a build cannot relax its limits by naming another environment in its scenario
         file.
@@ -129,11 +129,14 @@ class GitScenarios:
             yield from (definition.labels for definition in self._scenarios_at(commit))
 
     def _find_limit_source(self, branch: str) -> LimitSource:
-        """Return the commit that sets the limits if the build is on ``branch``."""
+        """Return the commit whose scenario files set the objectives' limits for a build on ``branch``."""
         return find_limit_source(self._policy, self._ref, branch=branch, commit=self._commit, folder=self._folder)
 
     def _collect_scenario_files(self, branch: str) -> ScenarioFiles:
-        """Collect the scenarios that apply if the build is on ``branch``: those of the limit source and any additions."""
+        """Collect from git the scenarios that the gate requires of a build on ``branch``.
+
+        They are the scenarios of the commit that sets the objectives' limits, and any that the build or its branch added.
+        """
         source = self._source(branch)
         defined = self._scenarios_at(source.commit)
         added = _exclude_known(self._scenarios_at(source.base), _scenario_ids(defined))
@@ -164,7 +167,10 @@ class GitScenarios:
         )
 
     def _with_trunk_versions(self, added: Sequence[DefinedScenario]) -> list[DefinedScenario]:
-        """Replace the scenarios that an unlisted release branch backported with the versions on the policy's own branch."""
+        """Replace scenarios that were backported to a release branch with their versions on the policy's own branch.
+
+        This is for release branches that the policy does not list, which may not set limits of their own.
+        """
         trunk = ScenarioFiles(where="", defined=tuple(self._scenarios_at(self._source("").commit)))
         found = (trunk.find(one.scenario.id, file=one.file) or one for one in added)
         return list({(one.file, one.scenario.id): one for one in found}.values())
@@ -183,7 +189,10 @@ class GitScenarios:
         )
 
     def _find_past_renames(self, source: LimitSource, defined: Iterable[DefinedScenario]) -> tuple[DefinedScenario, ...]:
-        """Return the scenarios of earlier commits that had a ``was``, so that it counts after it was removed or moved."""
+        """Search the git history for renamed scenarios, which declare their former id with the YAML key ``was``.
+
+        In this way, a rename still counts after the key was removed or moved.
+        """
         tips = [*filter(None, (source.commit, source.additions, self._source("").commit))]
         paths = dict.fromkeys((*(f":(literal){one.file}" for one in defined), *_deleted_files(tips)))
         search = (
@@ -256,7 +265,10 @@ class GitScenarios:
         return sorted(set(every) - set(text))
 
     def _files_gone_from_trunk(self) -> dict[str, str]:
-        """Map the build's YAML and JSON files that the trunk lacks to their new paths, or to an empty string."""
+        """Map the build's YAML and JSON files that the default branch no longer has to their new paths there.
+
+        A file that was deleted maps to an empty string.
+        """
         if not self._commit or not (tip := self._source("").commit):
             return {}
         deleted = ("diff", "--name-only", "--no-renames", "--diff-filter=D", "--no-relative", "-z", self._commit, tip)
@@ -275,7 +287,10 @@ class GitScenarios:
 
 
 def _deleted_files(tips: Sequence[str]) -> list[str]:
-    """Return pathspecs for the most recently deleted or moved files that may have been scenario files."""
+    """Return git pathspecs for the files most recently deleted or moved in the history of the commits ``tips``.
+
+    Only files that may have been scenario files are included.
+    """
     search = ("log", "--format=", "--name-only", "-z", "--no-renames", "--no-relative", "--diff-filter=D")
     names = git_output(Path(), *search, f"--max-count={_MAX_MOVES}", *tips, "--", *_SUFFIXES).split("\0") if tips else ()
     return [f":(top,literal){name}" for name in names if name][:_MAX_MOVES]
@@ -286,6 +301,7 @@ def _matches_any_glob(name: str, patterns: Iterable[str]) -> bool:
 
 
 def _scenario_ids(defined: Iterable[DefinedScenario]) -> set[str]:
+    """Return the ids of the given scenario definitions."""
     return {one.scenario.id for one in defined}
 
 

@@ -36,7 +36,7 @@ _SEPARATORS: Final = re.compile(r"""[\s=,:'"]""")
 def add_identical_build_failures(
     evidence: Evidence, reader: HistoryReader, policy: Policy, subject: Subject, sources: ScenarioSources
 ) -> Evidence:
-    """Return the evidence with the failures of the build's binaries and settings under other commits.
+    """Add to the gate's evidence the failures of other commits that ran the same binaries and settings as this build.
 
     With ``match: digest``, those failures already belong to the build.
     """
@@ -61,7 +61,10 @@ def add_identical_build_failures(
 
 
 def _without_withdrawn_tests(evidence: Evidence, sources: ScenarioSources) -> Evidence:
-    """Drop the failures of other commits that needed a limit or a fault which the protected branch no longer requires."""
+    """Remove from the gate's evidence the failures of other commits that come from a since relaxed scenario.
+
+    Such a failure occurred only under a time limit or a fault that the protected branch no longer requires.
+    """
     if not evidence.held_to_git or (files := evidence.files) is None:
         return evidence
     against = {}
@@ -77,7 +80,7 @@ def _without_withdrawn_tests(evidence: Evidence, sources: ScenarioSources) -> Ev
 
 
 def _is_withdrawn(failed: PastScenario, required: Scenario, evidence: Evidence, sources: ScenarioSources) -> bool:
-    """Return whether a failure occurred only under a limit or fault that the required scenario no longer has."""
+    """Return whether a past failure occurred only under a time limit or fault that the scenario no longer has."""
     if would_pass(failed, {one.id: one.within.ns for one in required.objectives if one.within is not None}):
         return True
     record = sources.recorded(failed.invocation)
@@ -129,7 +132,10 @@ def _recorded_environment(
 
 
 def _undeclared_binary_digests(result: PastScenario) -> frozenset[tuple[str, str]]:
-    """Return the binary digest of each member, or an empty set if the result is simulated or declares its executables."""
+    """Return the (member, binary digest) pairs of a result whose environment file does not declare its binaries.
+
+    The set is empty if the result is simulated, or if its executables are declared.
+    """
     if result.simulated or any(run.executables for run in result.runs):
         return frozenset()
     return frozenset(pair for run in result.runs for pair in run.binaries.items())

@@ -17,9 +17,10 @@ from meshkit_chaos.history.data_model import PastScenario
 
 
 class AttributedFailure(Struct, frozen=True, kw_only=True):
-    """A failed result that counts against a build, with the reason why it counts.
+    """A failed result that counts against a build although it is not one of the build's ordinary results.
 
-    ``why`` is printed before the description of the failure. ``of_other_commit``: only the binaries match the build.
+    It may have been pruned, marked as invalid, or recorded under another scenario id or commit. ``why`` gives the reason, and
+    is printed before the description of the failure. ``of_other_commit``: only the binaries match the build.
     """
 
     result: PastScenario
@@ -36,10 +37,11 @@ def find_attributed_failures(
     failing: Iterable[PastScenario],
     names: Mapping[str, tuple[str, ...]],
 ) -> dict[str, tuple[AttributedFailure, ...]]:
-    """Return, by scenario, the invalidated, pruned, renamed and same-binary failures of a build.
+    """Return, by scenario, the failures that count against a build although they are not among its ordinary results.
 
-    ``found``: the build's results. ``failing``: failures of any build, some of which may have the same binaries. ``names``: the
-    other ids of each renamed scenario.
+    These were marked as invalid, were pruned, are stored under a scenario's other id, or come from the same binaries under
+    another commit. ``found``: the build's results. ``failing``: failures of any build, some of which may have the same
+    binaries. ``names``: the other ids of each renamed scenario.
     """
     own, pruned_results, failed = tuple(found), tuple(pruned), tuple(failing)
     failures = [
@@ -86,12 +88,13 @@ def _invalidated_failures(own: Iterable[PastScenario]) -> Iterator[AttributedFai
 
 
 def _describe_invalidation(result: PastScenario) -> str:
+    """Return the text that reports that a failed run was marked as invalid without approval, with the given reason."""
     reason = next(run.invalidated for run in result.runs if run.invalidated)
     return f"marked invalid without an approval ({reason})"
 
 
 def _pruned_failures(pruned: Iterable[PastScenario], subject: Subject, match: Match) -> Iterator[AttributedFailure]:
-    """Yield the pruned failures that tested this build."""
+    """Yield this build's failures among the results whose records were deleted by pruning the history."""
     for result in pruned:
         if subject.tested_by(result, match):
             yield AttributedFailure(

@@ -82,9 +82,9 @@ def read_overrides_at(file: Path | None, ref: str | None) -> Overrides:
 def with_review_status(
     overrides: Overrides, path: Path, ref: str, policy: Policy, past: Sequence[Sequence[OverridesSnapshot]]
 ) -> Overrides:
-    """Return the overrides with their branch, review status, revocations and renewal counts filled in from git.
+    """Return the gate overrides with their branch, review status, revocations and renewal counts filled in from git.
 
-    ``past`` holds the earlier override states that the gate log and the history recorded.
+    ``past`` holds the earlier contents of the overrides file that the gate log and the history recorded.
     """
     from msgspec import structs  # noqa: PLC0415  # start-up time
 

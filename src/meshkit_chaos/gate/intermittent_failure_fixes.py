@@ -26,48 +26,52 @@ The number does not depend on any result, so that a lost or worse result cannot 
 
 
 def last_failure_window(nights: Iterable[PastScenario]) -> int:
-    """Return the injection window, in ns, of the newest failure that had an injection offset.
+    """Return the period over which fault injection times were randomised in a scenario's newest such failure, in ns.
 
-    ``nights`` are newest first. Returns 0 if there is no such failure, or if its offset was fixed.
+    ``nights`` are nightly results, newest first. Returns 0 if no failure had an injection offset, or if its offset was fixed.
     """
     return next((max(0, *at) for one in nights if one.verdict == "fail" and (at := _nonzero_windows(one))), 0)
 
 
 def results_with_offsets(nights: Iterable[PastScenario]) -> tuple[PastScenario, ...]:
-    """Return the results that used random injection offsets, or that failed at a fixed offset."""
+    """Return the results that injected faults after a random delay (offset), or that failed with a fixed one."""
     return tuple(one for one in nights if (at := _nonzero_windows(one)) and (max(at) > 0 or one.verdict == "fail"))
 
 
 def apply_current_limits(nights: Iterable[PastScenario], own: Sequence[PastScenario]) -> tuple[PastScenario, ...]:
-    """Turn into passes the nightly failures that would have met the build's current time limits."""
+    """Re-evaluate past nightly results with the build's time limits, turning failures that meet them into passes."""
     limits = {one.name: one.limit or 0 for result in own[:1] for run in result.runs for one in run.objectives}
     return tuple(structs.replace(one, verdict="pass") if would_pass(one, limits) else one for one in nights)
 
 
 def would_pass(result: PastScenario, limits: Mapping[str, int]) -> bool:
-    """Return whether a result failed only because of times that are within ``limits`` (ns by objective)."""
+    """Return whether a failed result would have passed with other recovery time ``limits`` (ns by objective)."""
     missed = [one for run in result.runs if run.verdict == "fail" for one in run.objectives if one.verdict == "fail"]
     met = [one.limit is not None and one.hi is not None and one.hi <= limits.get(one.name, 0) for one in missed]
     return result.verdict == "fail" and bool(met) and all(met)
 
 
 def count_passes_since_failure(own: Sequence[PastScenario], nights: Sequence[PastScenario], min_window: int) -> int:
-    """Count the offsets that passed, for the build itself or for all builds since the last failure, whichever is more.
+    """Count the distinct fault injection offsets at which a scenario passed, to confirm that a defect is fixed.
 
-    Both sequences are newest first. An injection does not count if it came right after the baseline, at a fixed offset, or in a
-    window shorter than ``min_window`` (ns).
+    The count is for the build itself, or for all nightly builds since the last failure, whichever is more. Both sequences are
+    newest first. An injection does not count if it came right after the baseline, at a fixed offset, or at an offset chosen
+    from a period shorter than ``min_window`` (ns).
     """
     since = takewhile(lambda one: one.verdict != "fail", results_with_offsets(nights))
     return max(_count_passed_offsets(own, min_window), _count_passed_offsets(since, min_window))
 
 
 def _nonzero_windows(result: PastScenario) -> tuple[int, ...]:
-    """Return the non-zero injection windows of a result's runs, with ``FIXED_OFFSET`` for a user-chosen offset."""
+    """Return, for each run of a result, the period in ns within which it randomised its fault's injection time.
+
+    Runs that injected without a delay are left out. A run with a user-chosen offset gives ``FIXED_OFFSET``.
+    """
     return tuple(window for run in result.runs if (window := injection_window(run)) != 0)
 
 
 def _count_passed_offsets(results: Iterable[PastScenario], min_window: int) -> int:
-    """Count the distinct injection offsets of the passing runs whose window is at least ``min_window`` ns.
+    """Count the distinct fault injection offsets of passing runs that chose theirs from at least ``min_window`` ns.
 
     A job with a fixed seed repeats its offsets, so each offset counts once.
     """

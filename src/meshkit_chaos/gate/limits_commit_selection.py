@@ -28,11 +28,12 @@ _SHALLOW_CLONE: Final = UnknownLimits(
 
 
 class LimitSource(Struct, frozen=True, kw_only=True):
-    """The commit whose scenario files set a build's limits. ``ref`` names ``commit``, and ``why`` explains the choice.
+    """The git commit whose scenario files define the objectives' limits (SLOs) that a build must meet.
 
-    The commit ``additions`` may add scenarios, except those that it inherited from the commit ``fork``. ``base``: the commit of
-    an unlisted release branch on which an unmerged build was made. Its additions come first. ``unlisted`` names that branch.
-    ``unknown``: the commit is only a stand-in, because the right one cannot be read.
+    ``ref`` names ``commit``, and ``why`` explains the choice. The commit ``additions`` may add scenarios, except those that it
+    inherited from the commit ``fork``. ``base``: the commit on which an unmerged build was made, on a release branch that the
+    policy does not list. Its additions come first. ``unlisted`` names that branch. ``unknown``: the commit is only a stand-in,
+    because the right one cannot be read.
     """
 
     ref: str
@@ -81,7 +82,7 @@ def find_limit_source(policy: Policy, policy_ref: str, *, branch: str, commit: s
 
 
 def _reviewed_tip_source(ref: str, tip: str, commit: str, folder: Path) -> LimitSource:
-    """Return the tip of a reviewed branch as the source of limits.
+    """Return the tip of a reviewed git branch as the commit whose scenario files set a build's limits.
 
     A build that is not merged into that branch must also pass the scenarios that it added.
     """
@@ -90,9 +91,10 @@ def _reviewed_tip_source(ref: str, tip: str, commit: str, folder: Path) -> Limit
 
 
 def _with_own_scenarios(trunk: LimitSource, commit: str, folder: Path) -> LimitSource:
-    """Extend the source with the build's own scenarios, if the build was merged from an unknown branch.
+    """Make the gate also require the scenarios in the build's own commit, if it was merged from an unknown branch.
 
-    Such a commit may be a hotfix, so the scenarios in its own files stay required.
+    ``trunk`` holds the default branch's commit that sets the limits. The build may be a hotfix, so its own scenarios stay
+    required.
     """
     if not commit or trunk.fork != commit or _fork_point(trunk.commit, commit, folder) == commit:
         return trunk
@@ -140,7 +142,7 @@ def unfetched_commit(stated: str, policy_ref: str, folder: Path, *, tested: Iter
 
 
 def locate_in_branches(subject: Subject, policy: Policy, policy_ref: str) -> Subject:
-    """Return the subject with its release branches, fork date and merge state, according to git.
+    """Return the build under test with its release branches, fork date and merge state filled in from git.
 
     A hotfix belongs to its release branch, whatever branch its runs name.
     """
@@ -157,7 +159,7 @@ def locate_in_branches(subject: Subject, policy: Policy, policy_ref: str) -> Sub
 
 
 def _locate_merged_commit(subject: Subject, policy: Policy, policy_ref: str, commit: str, folder: Path) -> Subject:
-    """Return the subject with the branch details of a commit that is merged into the trunk.
+    """Return the build under test with its branch details filled in, for a commit merged into the default branch.
 
     Such a commit still belongs to the release branch on which, or on top of which, it was made.
     """
@@ -197,7 +199,10 @@ def _find_hotfix_bases(policy: Policy, policy_ref: str, commit: str, fork: str, 
 
 
 def _is_based_on(commit: str, tip: str, fork: str, folder: Path) -> bool:
-    """Return whether a commit contains commits of a release branch, and no newer trunk commit than that branch has."""
+    """Return whether a commit was made on top of the release branch whose newest commit is ``tip``.
+
+    It must contain commits of that branch, and its fork point from the default branch, ``fork``, must be on that branch too.
+    """
     return bool(fork) and _is_ancestor(fork, tip, folder) and git_output(folder, "merge-base", commit, tip) != fork
 
 
@@ -225,13 +230,15 @@ def _branch_ref_prefix(policy_ref: str, folder: Path) -> str:
 
 
 def _fork_point(trunk: str, commit: str, folder: Path) -> str:
-    """Return the newest ancestor of a commit that was once the tip of the trunk.
+    """Return the point at which a commit forked from the default branch, whose newest commit is ``trunk``.
 
-    The merge base will not do: after a merge back into the trunk, it is the build's own commit.
+    That is its newest ancestor that was once the tip of that branch. The merge base will not do: after a merge back into the
+    default branch, it is the build's own commit.
     """
     since = git_output(folder, "rev-list", "--first-parent", trunk, f"^{commit}").split()
     return full_hash(f"{since[-1]}^", folder) if since else git_output(folder, "merge-base", trunk, commit)
 
 
 def _is_ancestor(commit: str, tip: str, folder: Path) -> bool:
+    """Return whether the git commit ``commit`` is ``tip`` or one of its ancestors."""
     return git_output(folder, "merge-base", commit, tip) == commit

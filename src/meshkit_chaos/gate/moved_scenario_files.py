@@ -13,7 +13,10 @@ from meshkit_chaos.history.data_model import PastScenario
 
 
 def with_moved_files(evidence: Evidence, forms: ScenarioSources) -> Evidence:
-    """Assign each result whose path git no longer has to the one definition that it most resembles."""
+    """Match results whose scenario file has since moved in git with the current definition that they most resemble.
+
+    This matters only if several files define the same scenario id.
+    """
     if (files := evidence.files) is None:
         return evidence
     adopted: dict[tuple[str, str], set[str]] = {}
@@ -30,6 +33,10 @@ def with_moved_files(evidence: Evidence, forms: ScenarioSources) -> Evidence:
 
 
 def _moved_to(result: PastScenario, variants: Sequence[DefinedScenario], forms: ScenarioSources) -> DefinedScenario | None:
+    """Return the definition among ``variants`` that most resembles the scenario of a result whose file has moved.
+
+    Returns None if the result already matches one of them, or if its record is unavailable.
+    """
     if not result.runs or not result.context.settings or any(definition.produced(result) for definition in variants):
         return None
     recorded = forms.recorded(result.invocation)

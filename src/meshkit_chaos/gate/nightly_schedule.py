@@ -39,6 +39,7 @@ def load_time_zone(name: str) -> tzinfo:
 
 
 def _is_zone_available(name: str) -> bool:
+    """Return whether this machine's time zone database contains the named zone."""
     try:
         return ZoneInfo(name) is not None
     except (ZoneInfoNotFoundError, ValueError, OSError):

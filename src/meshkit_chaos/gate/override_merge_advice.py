@@ -22,7 +22,10 @@ _MAX_CANDIDATES: Final = 5
 def with_releasable_commit(
     decision: Decision, subject: Subject, overrides: Overrides, file: Path, decide: Callable[[Subject], Decision]
 ) -> Decision:
-    """Change a closed decision's remedy if the gate is open for a commit that differs only in the overrides file."""
+    """Advise releasing another commit if the gate is closed for this build, but open for that commit.
+
+    The two commits must differ only in the overrides ``file``, as they do after an override was merged.
+    """
     if decision.open or not subject.commit:
         return decision
     current = (entry for entry in reversed(overrides.entries) if entry.expires > decision.at)

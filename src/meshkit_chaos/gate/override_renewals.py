@@ -63,6 +63,7 @@ def snapshots_from_log(entries: Iterable[LogEntry]) -> tuple[OverridesSnapshot, 
 
 
 def _accept_any_branch(name: str) -> bool:
+    """Return True for every branch name. This is the default test of whether a branch is protected."""
     del name
     return True
 
@@ -73,10 +74,11 @@ def with_renewals(
     used: Sequence[Sequence[OverridesSnapshot]] = (),
     protects: Callable[[str], bool] = _accept_any_branch,
 ) -> Overrides:
-    """Return the overrides file with each entry's renewal count, and with all overrides that it ever contained.
+    """Return the gate overrides with the number of times that each was renewed, and all that the file ever contained.
 
-    ``sources``: earlier snapshots from git, oldest first. ``used``: snapshots from decisions, which show when an entry was
-    used, but not when it was written. ``protects``: whether a branch is a release line, rather than a new name for one.
+    ``sources``: earlier versions of the file from git, oldest first. ``used``: the versions that past decisions saw, which show
+    when an entry was used, but not when it was written. ``protects``: whether a branch is a release line, rather than a new
+    name for one.
     """
     known: dict[str, OverrideRecord] = {}
     for state in (snapshot_overrides(file), *(state for states in (*sources, *used) for state in states)):
@@ -126,7 +128,10 @@ SECOND_APPROVER_FROM: Final = 2
 
 
 def _count_renewals(entry: OverrideRecord, earlier: Iterable[OverrideRecord]) -> int:
-    """Count the earlier overrides of the same objective that precede an entry in a chain without a long gap."""
+    """Count how often a gate override has been renewed.
+
+    This is the number of earlier overrides for the same scenario and objective that lead up to it without a long gap.
+    """
     same = (previous for previous in earlier if (previous.scenario, previous.objective) == (entry.scenario, entry.objective))
     chain = [previous for previous in same if not previous.branch or not entry.branch or previous.branch == entry.branch]
     began, count = entry.created, 0

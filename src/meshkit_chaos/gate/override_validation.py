@@ -47,7 +47,7 @@ def check_override(
 
 
 def _check_source(entry: Override, file: Overrides, subject: Subject) -> OverrideRejection | None:
-    """Reject an override that was read from the commit under test, or from an unprotected or incomplete source."""
+    """Reject a gate override that was read from the commit under test, an unprotected branch or an incomplete clone."""
     if _is_commit_under_test(file.commit.strip().lower(), subject):
         other = "" if subject.matches_labels(entry.subject) else f"it is for {_format_labels(entry.subject)}, and "
         return OverrideRejection("tested-commit", f"{other}it was read from the commit under test, {file.commit}")
@@ -162,7 +162,7 @@ def find_runs_to_accept(results: Iterable[PastScenario], objective: str) -> list
 
 
 def has_late_measurement(run: PastRun, objective: PastObjective | None) -> bool:
-    """Return whether a complete run measured a time that exceeded the limit, or was too close to it to pass."""
+    """Return whether a completed run measured a recovery time that exceeded the limit, or was too close to it to pass."""
     return (
         objective is not None
         and objective.verdict in _ACCEPTABLE_VERDICTS
@@ -174,9 +174,9 @@ def has_late_measurement(run: PastRun, objective: PastObjective | None) -> bool:
 def check_raised_limit(
     entry: Override, results: Iterable[PastScenario], relaxed: RelaxedScenario | None
 ) -> OverrideRejection | None:
-    """Reject an override if the build raised the objective's limit and any run exceeded the accepted time.
+    """Reject an override if the build raised the objective's time limit and a run took longer than the override accepts.
 
-    In that case, the accepted time also bounds the runs that passed.
+    With a raised limit, the accepted time also bounds the runs that passed.
     """
     if entry.accept.within is None or relaxed is None or all(one.objective != entry.objective for one in relaxed.easings):
         return None
@@ -185,7 +185,10 @@ def check_raised_limit(
 
 
 def covers_all_times(entry: Override, results: Iterable[PastScenario]) -> bool:
-    """Return whether every run's time is within what an override accepts, which then also excuses a slowdown."""
+    """Return whether every run's recovery time is within the time that a gate override accepts.
+
+    If so, the override also excuses a slowdown relative to earlier releases.
+    """
     seen = [(run, find_objective(run, entry.objective)) for result in results for run in result.runs]
     limit = entry.accept.within
     return limit is not None and all(
@@ -194,7 +197,7 @@ def covers_all_times(entry: Override, results: Iterable[PastScenario]) -> bool:
 
 
 def accepts_failed_nights(entry: Override, failed: Sequence[PastScenario], limit: FailureLimit | None) -> bool:
-    """Return whether an override accepts an objective's failed nights, where those exceed the policy's limit."""
+    """Return whether a gate override accepts an objective's failed nightly runs, which exceed the policy's ``limit``."""
     most = entry.accept.failing_runs
     if limit is None or most is None or not limit.at_most < len(failed) <= most:
         return False
@@ -202,11 +205,12 @@ def accepts_failed_nights(entry: Override, failed: Sequence[PastScenario], limit
 
 
 def _completed_cleanly(run: PastRun) -> bool:
+    """Return whether a run ran to its end and left the environment restored."""
     return run.outcome == "completed" and run.environment == "clean"
 
 
 def _check_accepted_time(entry: Override, outcomes: Iterable[PastObjective]) -> OverrideRejection | None:
-    """Reject an override if any time is unmeasured or longer than the override accepts."""
+    """Reject a gate override if any run's recovery time is unmeasured, or is longer than the override accepts."""
     assert entry.accept.within is not None
     for outcome in outcomes:
         if outcome.hi is None:
@@ -230,4 +234,5 @@ def _check_accepted_count(entry: Override, outcomes: list[PastObjective]) -> Ove
 
 
 def _format_labels(pairs: Mapping[str, str]) -> str:
+    """Format labels as ``key=value, key=value``."""
     return ", ".join(f"{key}={value}" for key, value in pairs.items())

@@ -30,14 +30,16 @@ class Accepted(Struct, frozen=True, kw_only=True):
     failing_runs: int | None = None
 
     def __str__(self) -> str:
+        """Describe what a gate override accepts, such as ``up to 9s`` or ``up to 2 failing runs``."""
         if self.within is not None:
             return f"up to {self.within}"
         return f"up to {self.failing_runs} failing run{'' if self.failing_runs == 1 else 's'}"
 
 
 class Proof(Struct, frozen=True, kw_only=True):
-    """Evidence of the approver's identity. ``reference`` is the pull request, the approval record or the armoured SSH
-    signature.
+    """Evidence of who approved a gate override.
+
+    ``reference`` is the pull request, the approval record or the armoured SSH signature.
     """
 
     kind: ProofKind = "none"
@@ -45,10 +47,10 @@ class Proof(Struct, frozen=True, kw_only=True):
 
 
 class Override(Struct, frozen=True, kw_only=True):
-    """An override. ``subject`` contains ``commit`` or ``digest``, and may contain more labels. ``created`` and ``expires`` are
-    nanoseconds since the epoch.
+    """An approved exception that lets one build pass the gate although it missed one objective.
 
-    ``renewal``: the number of earlier overrides that this one renews, wherever they are stored.
+    ``subject`` contains ``commit`` or ``digest``, and may contain more labels. ``created`` and ``expires`` are nanoseconds
+    since the epoch. ``renewal``: the number of earlier overrides that this one renews, wherever they are stored.
     """
 
     id: str
@@ -126,11 +128,12 @@ class SignatureCheck(Struct, frozen=True, kw_only=True):
 
 
 def is_glob(name: str) -> bool:
+    """Return whether a name contains a wildcard character: ``*``, ``?`` or ``[``."""
     return bool(set("*?[") & set(name))
 
 
 def lacks_build_identity(entry: Override) -> bool:
-    """Return whether an override's subject has neither a commit nor a digest."""
+    """Return whether a gate override fails to name the build that it is for, by either a commit or a digest."""
     return not {"commit", "digest"} & entry.subject.keys()
 
 

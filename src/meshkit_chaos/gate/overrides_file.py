@@ -163,7 +163,10 @@ def require_second_approver(overrides: Overrides, path: Path, log: Path | None) 
 
 
 def _protected_branch_predicate() -> Callable[[str], bool]:
-    """Return the test for protected branches from the local policy file, or the default test if it is unreadable."""
+    """Return a function that tests whether a git branch is protected, according to the local gate policy file.
+
+    If that file cannot be read, the function uses the default branch patterns.
+    """
     from meshkit_chaos.gate.input_files import read_policy  # noqa: PLC0415  # start-up time
     from meshkit_chaos.gate.policy import is_protected_branch  # noqa: PLC0415  # start-up time
 

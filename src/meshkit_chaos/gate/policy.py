@@ -21,7 +21,7 @@ SEVERITIES: Final = ("low", "medium", "high", "critical")
 
 
 class Alternative(Struct, frozen=True, kw_only=True):
-    """The regression for which a comparison's statistical power is reported.
+    """The hypothetical regression for which the statistical power of a comparison with earlier releases is reported.
 
     ``fails``: the failure rate of a new run. ``slower``: the probability that a new run is slower than an old one.
     """
@@ -76,16 +76,19 @@ class Nightly(Struct, frozen=True, kw_only=True):
     branches: tuple[str, ...] = ()
 
     def counts(self, subject: Mapping[str, str]) -> bool:
-        """Return whether an invocation with these subject labels counts as the nightly run.
+        """Return whether an invocation with these build labels counts as the scheduled nightly run.
 
-        Unless the schedule's own ``subject`` names a branch, the invocation must be on one of ``branches``.
+        Unless the schedule's own ``subject`` labels name a branch, the invocation must be on one of ``branches``.
         """
         on_trunk = subject["branch"] in self.branches if "branch" in subject else "tag" not in subject
         return self.subject.items() <= subject.items() and (on_trunk or not self.branches or "branch" in self.subject)
 
 
 class FailureLimit(Struct, frozen=True, kw_only=True):
-    """The limit on how many of the most recent nights a scenario may have failed in, for any build."""
+    """The gate's limit on flakiness: a scenario may have failed in ``at_most`` of the last ``nights`` nightly runs.
+
+    The failures of any build count.
+    """
 
     at_most: int
     nights: int
@@ -152,7 +155,7 @@ class Policy(Struct, frozen=True, kw_only=True):
         return is_protected_branch(branch, self.branches) or self.reviews(branch)
 
     def reviews(self, branch: str) -> bool:
-        """Return whether changes to a branch are reviewed, so that it may set limits."""
+        """Return whether the policy trusts a git branch to be code-reviewed, so that it may set the objectives' limits."""
         return branch in self.default_branches or any(fnmatchcase(branch, one) for one in self.branches)
 
     def allows_overrides_from(self, branch: str) -> bool:
@@ -161,7 +164,7 @@ class Policy(Struct, frozen=True, kw_only=True):
 
     @property
     def default_branches(self) -> tuple[str, ...]:
-        """The policy's own branch, or the names that it may have if git does not know it."""
+        """The git branch that the gate policy is read from, or its possible names, such as main, if git does not know it."""
         if self.own_branch:
             return (self.own_branch,)
         return self._literal_branches[:1] if self.branches else self._literal_branches
@@ -173,7 +176,7 @@ class Policy(Struct, frozen=True, kw_only=True):
 
     @property
     def cluster_count(self) -> int:
-        """The number of distinct required clusters, at least 1. One night produces this many results per scenario."""
+        """The number of distinct clusters that must pass, at least 1. A nightly run gives this many results per scenario."""
         return len({name for one in self.requirements for name in one.clusters}) or 1
 
     @property

@@ -58,7 +58,10 @@ def decide(
     overrides: Overrides | None = None,
     checked: Iterable[SignatureCheck] = (),
 ) -> Decision:
-    """Decide whether a build may be released. ``checked`` holds the results of verifying override signatures."""
+    """Decide whether a build may be released under a gate policy, given the evidence from the run history.
+
+    ``checked`` holds the results of verifying the overrides' signatures.
+    """
     file = count_renewals_across_renames(overrides or Overrides(), evidence.names)
     branches = tuple(dict.fromkeys(filter(None, (subject.branch, *tested_branches(evidence)))))
     tracker = _OverrideTracker(file, structs.replace(subject, branches=branches), now, {one.override: one for one in checked})
@@ -129,7 +132,7 @@ class _OverrideTracker:
     refused: dict[str, OverrideRejection] = field(default_factory=dict)
 
     def apply(self, case: RequiredScenario, policy: Policy) -> RequiredScenario:
-        """Return the required scenario with the overrides that accept the build's results, and record their use."""
+        """Attach to a required scenario the gate overrides that accept the build's results, and record their use."""
         waivers: dict[str, Override] = {}
         standby: dict[str, Override] = {}
         nightly: dict[str, Override] = {}
@@ -169,13 +172,14 @@ class _OverrideTracker:
         )
 
     def _objectives_needing_second_approver(self, scenario: str, branch: str) -> frozenset[str]:
+        """Return the objectives of a scenario for which a new override would be a renewal that needs a second approver."""
         objectives = {one.objective for one in self.file.seen if one.scenario == scenario}
         return frozenset(
             one for one in objectives if needs_second_approver(self.file, scenario, one, branch=branch, now=self.now)
         )
 
     def _is_relevant(self, entry: Override, case: RequiredScenario) -> bool:
-        """Return whether an override's objective counts for the requirement."""
+        """Return whether an override's objective is one that the gate requirement checks for this scenario."""
         required = case.requirement.objectives
         return (
             not required
@@ -212,7 +216,10 @@ class _OverrideTracker:
 def _evaluate_requirement(
     selection: SelectedScenarios, evidence: Evidence, policy: Policy, *, tracker: _OverrideTracker, now: int
 ) -> Iterable[Item]:
-    """Yield a decision item for each scenario of a requirement, and one if it selects too few scenarios."""
+    """Evaluate one gate requirement, and yield a check result for each of its scenarios.
+
+    If the requirement selects too few scenarios, a failed check for that comes first.
+    """
     requirement = selection.requirement
     found = len(selection.scenarios)
     if found < requirement.at_least:
@@ -239,17 +246,17 @@ def _evaluate_requirement(
 
 
 def _requirement_item(requirement: Requirement, code: ItemCode, sentence: str, *, remedy: str) -> Item:
-    """Build a decision item about a whole requirement."""
+    """Build a gate decision's check result that concerns a whole requirement rather than one scenario."""
     return Item(requirement=requirement.id, scenario="", mode=requirement.mode, code=code, sentence=sentence, remedy=remedy)
 
 
 def _policy_item(code: ItemCode, sentence: str, *, remedy: str) -> Item:
-    """Build a blocking decision item about the policy as a whole."""
+    """Build a gate decision's blocking check result that concerns the policy as a whole rather than one requirement."""
     return Item(requirement="", scenario="", mode="blocking", code=code, sentence=sentence, remedy=remedy)
 
 
 def _check_policy_conditions(policy: Policy, evidence: Evidence, subject: Subject, *, now: int) -> Iterable[Item]:
-    """Yield an item for each unmet condition that concerns no single scenario, such as a missing nightly run."""
+    """Yield a blocking check result for each unmet policy-wide rule of the gate, such as a missing nightly run."""
     if not subject.known(policy.match):
         option = "--subject commit=…" if policy.match == "commit" else "--digest FILE"
         yield _policy_item("subject-unknown", f"match: {policy.match} needs {option}", remedy=f"pass {option}")
@@ -320,7 +327,7 @@ def _undeployed_digests(evidence: Evidence, policy: Policy, subject: Subject) ->
 
 
 def _missing_nightly_item(policy: Policy, nightly: Nightly, evidence: Evidence) -> Item:
-    """Build the blocking item for a missing nightly run, with a command to run it manually."""
+    """Build the gate's blocking check result for a missing nightly run, with a command to run it manually."""
     when = (
         "the schedule has no past date"
         if evidence.nightly_expected is None
@@ -342,7 +349,10 @@ def _missing_nightly_item(policy: Policy, nightly: Nightly, evidence: Evidence) 
 
 
 def _nightly_run_context(evidence: Evidence, labels: Mapping[str, str], *, on_trunk: bool) -> RunContext:
-    """Return the options for repeating a missing nightly run in its cluster, with the default branch's current paths."""
+    """Return the command-line options with which to start a missing nightly run manually, for the cluster in ``labels``.
+
+    They are copied from an earlier result. If ``on_trunk`` is set, file paths are updated to those on the default branch.
+    """
     results = [one for held in (evidence.tested, evidence.trail) for ones in held.values() for one in ones]
     file_only = RunContext().with_file(results[0].context.file) if results else RunContext()
     model = next((one for one in results if labels.get("cluster") in (None, cluster_of(one))), None)
@@ -359,9 +369,9 @@ def _nightly_run_context(evidence: Evidence, labels: Mapping[str, str], *, on_tr
 
 
 def _summarise_decision(items: list[Item], blocking: list[Item]) -> str:
-    """Summarise a decision in one sentence.
+    """Summarise a gate decision's check results in one sentence.
 
-    A scenario that several requirements select is counted once, with its worst item.
+    A scenario that several requirements select is counted once, with its worst result.
     """
     best_first = sorted(items, key=lambda item: (item.code not in PASSING_CODES, item.code == "waived"))
     required = list({item.scenario: item for item in best_first if item.mode == "blocking" and item.scenario}.values())
@@ -400,7 +410,7 @@ _CODE_PHRASES: dict[ItemCode, str] = {
 
 
 def _summarise_item(item: Item) -> str:
-    """Return a short phrase that explains why an item blocks the release."""
+    """Return a short phrase that explains why a gate check blocks the release."""
     if not item.scenario:
         return item.sentence
     if item.simulated and item.code == "other-class":
@@ -421,13 +431,13 @@ def _never_failed_scenarios(items: Iterable[Item], evidence: Evidence) -> tuple[
 
 
 def _limit_source_notes(evidence: Evidence) -> Iterable[str]:
-    """Yield a note that names the commit that the limits come from, if it is known."""
+    """Yield a remark for the gate decision that names the commit whose scenario files set the limits, if it is known."""
     if evidence.held_to_git and (files := evidence.files) is not None and files.defined and not files.unknown:
         yield f"the limits come from {files.where}" + (f": {files.why}" if files.why else "")
 
 
 def _skipped_check_notes(evidence: Evidence) -> Iterable[str]:
-    """Yield notes on the scenarios that the decision did not require or could not check."""
+    """Yield remarks for the gate decision about the scenarios that it did not require or could not check."""
     if evidence.not_there and not (evidence.files and evidence.files.invalid):
         yield f"not required, because {evidence.belongs} does not have it: {format_list(evidence.not_there)}"
     if evidence.unread:
@@ -439,7 +449,7 @@ def _skipped_check_notes(evidence: Evidence) -> Iterable[str]:
 
 
 def _false_alarm_notes(policy: Policy, items: Iterable[Item]) -> tuple[str, ...]:
-    """Return a note on the false alarm rates of the decision's comparisons, per objective and overall."""
+    """Return a remark for the gate decision on the false alarm rates of its regression tests, per objective and overall."""
     compared = {(item.scenario, one.objective) for item in items for one in item.comparisons}
     if policy.regression is None or not compared:
         return ()

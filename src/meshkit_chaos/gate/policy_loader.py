@@ -74,6 +74,7 @@ def load_policy(data: bytes, *, path: str, labels: ScenarioLabels | None = None)
 
 
 def _build_policy(text: GateText, *, path: str, digest: str) -> Policy:
+    """Convert a validated gate policy file into a ``Policy``, with defaults filled in."""
     return build_value(
         Policy,
         text,
@@ -107,10 +108,12 @@ def _build_requirement(text: RequirementText, gate: GateText) -> Requirement:
 
 
 def _build_nightly(text: NightlyText) -> Nightly:
+    """Convert the ``nightly`` section of a gate policy file into the nightly run's schedule."""
     return build_value(Nightly, text, cron=text.cron, clusters=tuple(text.clusters or ()))
 
 
 def _build_regression(text: RegressionText) -> Regression:
+    """Convert the ``regression`` section of a gate policy file into the settings for comparing releases."""
     baseline = build_value(Baseline, text.baseline, subject=text.baseline.subject)
     return build_value(
         Regression, text, baseline=baseline, alternative=build_value(Alternative, text.alternative or AlternativeText())
@@ -118,7 +121,7 @@ def _build_regression(text: RegressionText) -> Regression:
 
 
 def _lint_policy(text: GateText, policy: Policy, *, at: Location) -> None:
-    """Report mistakes in a policy, such as duplicate ids or a requirement that selects nothing."""
+    """Report mistakes in a gate policy at the YAML location ``at``, such as a requirement that selects nothing."""
     _lint_duplicate_ids([one.id for one in text.requirements], at=at.child("requirements"))
     for number, requirement in enumerate(policy.requirements):
         place = at.child("requirements", number)
@@ -158,7 +161,7 @@ def _lint_clusters(names: Sequence[str], *, at: Location) -> None:
 
 
 def _lint_labels(policy: Policy, labels: ScenarioLabels, *, at: Location) -> None:
-    """Report tags and modules that the scenarios spell differently."""
+    """Warn about tags and modules in a gate policy that look like misspellings of those that the scenarios use."""
     for number, requirement in enumerate(policy.requirements):
         for key in ("modules", "tags"):
             for index, name in enumerate(getattr(requirement, key)):
@@ -168,6 +171,7 @@ def _lint_labels(policy: Policy, labels: ScenarioLabels, *, at: Location) -> Non
 
 
 def _lint_duplicate_ids(names: Sequence[str], *, at: Location) -> None:
+    """Report each id that occurs more than once in the YAML list at the location ``at``."""
     seen: Counter[str] = Counter()
     for number, name in enumerate(names):
         seen[name] += 1
@@ -258,6 +262,7 @@ def _lint_revoked(revoked: Sequence[str], names: Sequence[str], *, at: Location)
 
 
 def _build_override(text: OverrideText) -> Override:
+    """Convert one validated entry of the overrides file into an ``Override``."""
     return build_value(
         Override,
         text,

@@ -30,7 +30,10 @@ _DAY: Final = 86_400 * SECOND
 
 
 class SelfTestCase(Struct, frozen=True, kw_only=True):
-    """One planted situation and the gate's decision on it. ``scenario`` is empty if it concerns the whole policy."""
+    """One case of the gate policy's self-test: deliberately bad synthetic evidence, and whether it opened the gate.
+
+    ``scenario`` is empty if the case concerns the whole policy.
+    """
 
     situation: str
     scenario: str
@@ -46,7 +49,7 @@ class SelfTestReport(Struct, frozen=True, kw_only=True):
 
     @property
     def opened(self) -> tuple[SelfTestCase, ...]:
-        """The planted situations that wrongly opened the gate."""
+        """The self-test cases in which the release gate wrongly opened despite bad evidence."""
         return tuple(one for one in self.planted if one.opened)
 
 
@@ -54,7 +57,7 @@ ResultMutation = Callable[[PastScenario], PastScenario | None]
 
 
 def run_self_test(policy: Policy, *, now: int) -> SelfTestReport:
-    """Check that a policy opens on good synthetic evidence and stays closed on bad. Reads no real history."""
+    """Check that a gate policy opens on good synthetic evidence and stays closed on bad. Reads no real history."""
     anywhere = tuple(structs.replace(one, clusters=()) for one in policy.requirements)
     tried = _self_test_without_clusters(structs.replace(policy, requirements=anywhere), now=now)
     if not tried.control.open:
@@ -63,7 +66,7 @@ def run_self_test(policy: Policy, *, now: int) -> SelfTestReport:
 
 
 def _missing_cluster_cases(policy: Policy, *, now: int) -> Iterator[SelfTestCase]:
-    """Yield the self-test cases in which everything passed in all required clusters but one."""
+    """Yield the gate self-test cases in which everything passed in all required clusters but one."""
     every = {name for one in policy.requirements for name in one.clusters}
     for missing in dict.fromkeys(one.clusters[0] for one in policy.requirements if one.clusters and one.mode == "blocking"):
         world = build_passing_history(policy, now=now).with_clusters(sorted(every - {missing}))
@@ -71,7 +74,7 @@ def _missing_cluster_cases(policy: Policy, *, now: int) -> Iterator[SelfTestCase
 
 
 def _self_test_without_clusters(policy: Policy, *, now: int) -> SelfTestReport:
-    """Run the control and all self-test cases that do not involve clusters."""
+    """Run a gate policy's self-test: first on an all-passing history, then on each bad case that involves no clusters."""
     world = build_passing_history(policy, now=now)
     control = _decide_on(policy, world, now=now)
     if not control.open:
@@ -97,7 +100,7 @@ def _self_test_without_clusters(policy: Policy, *, now: int) -> SelfTestReport:
 
 
 def _sample_blocking_scenarios(policy: Policy, world: SyntheticHistory) -> tuple[str, ...]:
-    """Return one scenario from each blocking requirement."""
+    """Return the id of one scenario from each blocking requirement of a gate policy, for its self-test."""
     requirements = (one for one in policy.requirements if one.mode == "blocking")
     return tuple(dict.fromkeys(name for one in requirements for name in select_scenarios(one, world.current)[:1]))
 
@@ -109,14 +112,17 @@ def _decide_on(policy: Policy, world: SyntheticHistory, *, now: int, overrides: 
 
 
 def _make_case(situation: str, scenario: str, decision: Decision) -> SelfTestCase:
-    """Record the gate's decision on one planted situation."""
+    """Build a gate self-test case from a description of the bad evidence and the gate's decision on it."""
     return SelfTestCase(situation=situation, scenario=scenario, opened=decision.open, sentence=decision.sentence)
 
 
 def _bad_scenario_histories(
     requirement: Requirement, policy: Policy, world: SyntheticHistory, scenario: str, *, now: int
 ) -> Iterator[tuple[str, SyntheticHistory]]:
-    """Yield a description and a synthetic history for each way in which one scenario's evidence can be bad."""
+    """Yield a description and a synthetic history for each way in which one scenario's evidence can be bad.
+
+    The gate's self-test checks that none of these histories opens the gate.
+    """
     for situation, change in _result_mutations(requirement, policy, now=now):
         yield situation, _mutate_result(world, scenario, change)
     announced = structs.replace(
@@ -130,14 +136,20 @@ def _bad_scenario_histories(
 
 
 def _mutate_result(world: SyntheticHistory, scenario: str, change: ResultMutation) -> SyntheticHistory:
-    """Return the history with ``change`` applied to the build's result of a scenario. None removes the result."""
+    """Return a synthetic history with ``change`` applied to the build's result of one scenario.
+
+    If ``change`` returns None, the result is removed.
+    """
     current = (change(one) if one.scenario == scenario else one for one in world.current)
     kept = tuple(one for one in current if one is not None)
     return SyntheticHistory(invocation=world.invocation, current=kept, before=world.before)
 
 
 def _result_mutations(requirement: Requirement, policy: Policy, *, now: int) -> Iterator[tuple[str, ResultMutation]]:
-    """Yield a description and a mutation for each way in which one result can be bad."""
+    """Yield ways to spoil a passing result for the gate's self-test, such as making it failed or stale.
+
+    Each is a description and a function that changes the result.
+    """
     yield "failed", lambda one: with_verdict(one, "fail")
     yield "inconclusive", lambda one: with_verdict(one, "inconclusive")
     yield "invalid", lambda one: with_verdict(one, "invalid")
@@ -173,6 +185,7 @@ def _as_other_class(result: PastScenario) -> PastScenario:
 
 
 def _as_simulated(result: PastScenario) -> PastScenario:
+    """Return the scenario result as if it had run in a simulated environment."""
     runs = tuple(structs.replace(run, binaries=dict.fromkeys(run.binaries, SIMULATED)) for run in result.runs)
     return structs.replace(result, runs=runs)
 
@@ -189,7 +202,7 @@ def _with_run_state(
 
 
 def _as_slow(result: PastScenario) -> PastScenario:
-    """Return the result with every objective's time set to 20 s."""
+    """Return a copy of a synthetic result with every objective's recovery time set to 20 s, to imitate a regression."""
     runs = tuple(
         structs.replace(
             run, objectives=tuple(structs.replace(found, lo=20 * SECOND, hi=20 * SECOND) for found in run.objectives)
@@ -200,7 +213,10 @@ def _as_slow(result: PastScenario) -> PastScenario:
 
 
 def _bad_overall_histories(policy: Policy, world: SyntheticHistory, *, now: int) -> Iterator[tuple[str, SyntheticHistory]]:
-    """Yield the bad histories that concern no single scenario, such as an empty history or a missing nightly run."""
+    """Yield the gate self-test's bad histories that concern no single scenario, such as a missing nightly run.
+
+    Each comes with a description.
+    """
     empty = structs.replace(world.invocation, announced=())
     yield "an empty history", SyntheticHistory(invocation=empty, current=(), before=())
     yield "no result for this build", SyntheticHistory(invocation=empty, current=(), before=world.before)
@@ -251,13 +267,16 @@ def _invalid_override_cases(policy: Policy, world: SyntheticHistory, *, now: int
 
 
 def _deleted_override_snapshots(override: Override) -> list[OverridesSnapshot]:
-    """Return two earlier versions of the overrides file, each with a different override for the same objective."""
+    """Return two synthetic earlier versions of the overrides file, which make ``override`` a second renewal.
+
+    Each holds a different override for the same objective.
+    """
     gone = (structs.replace(override, reason=reason) for reason in ("first", "second"))
     return [snapshot_overrides(_overrides_file(one)) for one in gone]
 
 
 def _with_measured_time(result: PastScenario, ns: int) -> PastScenario:
-    """Return the result with every objective's time set to ``ns``."""
+    """Return a copy of a scenario result with every objective's measured recovery time set to ``ns``."""
     runs = tuple(
         structs.replace(run, objectives=tuple(structs.replace(found, lo=ns, hi=ns) for found in run.objectives))
         for run in result.runs

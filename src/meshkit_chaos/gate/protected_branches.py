@@ -31,7 +31,7 @@ class CommitLocation(Struct, frozen=True, kw_only=True):
 
 
 def locate_commit(ref: str, commit: str, file: Path, *, policy: Policy) -> CommitLocation:
-    """Determine whether a ref is on a branch that may grant overrides.
+    """Determine whether a git ref is on a protected branch, from which the gate may read overrides.
 
     An override raises a limit, so a branch that is only named like a release branch cannot grant one.
     """
@@ -66,7 +66,10 @@ def _protected_tips_below(commit: str, file: Path, protects: Callable[[str], boo
 
 
 def may_miss_revocations(folder: Path, policy: Policy) -> bool:
-    """Return whether the clone fetches only some of the policy's branches, as with ``--single-branch``."""
+    """Return whether the git clone fetches only some of the protected branches, as with ``--single-branch``.
+
+    The gate could then miss the revocation of an override on another branch.
+    """
     fetched = git_output(folder, "config", "--get-all", "remote.origin.fetch").split()
     sources = {one.lstrip("+").partition(":")[0].removeprefix(_HEADS) for one in fetched}
     others = set(policy.branches).difference(policy.default_branches, sources)

@@ -84,7 +84,7 @@ class ScenarioSources:
 def add_relaxations(
     evidence: Evidence, reader: HistoryReader, policy: Policy, subject: Subject, sources: ScenarioSources
 ) -> Evidence:
-    """Return the evidence with the ways in which each required scenario was less strict when it last ran.
+    """Add to the gate's evidence how each scenario that the build ran is less strict than on the protected branch.
 
     The evidence also lists the scenarios for which this is unknown, because their record cannot be read.
     """
@@ -118,7 +118,10 @@ def add_relaxations(
 
 
 def _plan_env_options(evidence: Evidence, sources: ScenarioSources) -> dict[tuple[str, str], dict[str, DefinedScenario]]:
-    """Return the restore plan of each defined scenario for each ``--env`` value that its results used."""
+    """Work out which files a suggested rerun must restore from git, for each scenario and each ``--env`` file used.
+
+    The result is keyed by scenario file and id, and then by the ``--env`` value.
+    """
     results = chain.from_iterable((*evidence.tested.values(), *evidence.trail.values()))
     paths = dict.fromkeys(filter(None, (one.context.environment for one in results)))
     defined = evidence.files.defined if evidence.files and paths else ()
@@ -158,7 +161,7 @@ def _passed_in_part(result: PastScenario) -> bool:
 def _find_weaker_results(
     evidence: Evidence, newest: Mapping[str, PastScenario], checker: _StrictnessChecker
 ) -> Iterator[tuple[str, str]]:
-    """Yield the invocation and scenario of each result whose runs were less strict than required.
+    """Yield the invocation and scenario id of each result that ran a less strict scenario than the gate requires.
 
     Only scenarios whose runs are counted are checked, because each check reads a record.
     """
@@ -179,7 +182,10 @@ def _find_weaker_results(
 def _relaxations_in_other_results(
     evidence: Evidence, checker: _StrictnessChecker
 ) -> Iterator[tuple[str, RelaxedScenario | None]]:
-    """Yield the relaxations that the newest result may hide: in other clusters, classes, files or late passes."""
+    """Yield, by scenario id, how the build's results other than the newest were less strict than the gate requires.
+
+    These are results from other clusters, environment classes or scenario files, and passes that needed a raised time limit.
+    """
     for results in _group_by_required_cluster(evidence):
         yield results[0].scenario, checker.find_relaxed_in_cluster(results)
     for selection in evidence.asked:
@@ -196,16 +202,20 @@ def _relaxations_in_other_results(
 
 
 def _merge_relaxations(first: RelaxedScenario, more: RelaxedScenario) -> RelaxedScenario:
-    """Merge two sets of relaxations, adding only those for objectives that the first set lacks.
+    """Merge two lists of the ways in which a scenario was less strict than required.
 
-    Each objective keeps an example, so that an override for one objective does not hide the others.
+    From ``second``, only those are added that concern an objective that ``first`` lacks. Each objective keeps an example, so
+    that an override for one objective does not hide the others.
     """
     covered = {one.objective for one in first.easings}
     return structs.replace(first, easings=(*first.easings, *(one for one in more.easings if one.objective not in covered)))
 
 
 def _late_passes(results: list[PastScenario]) -> Iterator[PastScenario]:
-    """Return the passes that took longer than the limit of another run of the build. Only their records need reading."""
+    """Return the results in which an objective passed, but took longer than its limit in another run of the same build.
+
+    Only these may have needed a raised limit, so only their records must be read.
+    """
     limits = {(one.name, one.limit) for result in results for run in result.runs for one in run.objectives}
     return (one for one in results if any(_passed_late(one, name, limit) for name, limit in limits))
 
@@ -231,13 +241,16 @@ def _group_by_required_cluster(evidence: Evidence) -> Iterator[tuple[PastScenari
 
 
 def _marked_if_missed(easing: Relaxation, results: Iterable[PastScenario]) -> Relaxation:
-    """Mark a raised limit that a run really needed. Testing again cannot undo that, so the advice must not suggest it."""
+    """Flag a raised time limit as ``missed`` if a run passed only because of it, and exceeded the original limit.
+
+    Testing again cannot undo that, so the advice must not suggest it.
+    """
     missed = any(_passed_late(result, easing.objective, easing.limit) for result in results)
     return structs.replace(easing, missed=True) if missed else easing
 
 
 def _all_runs_within_limit(relaxation: Relaxation, runs: list[PastRun]) -> bool:
-    """Return whether every run met the stricter time limit that a relaxation raised."""
+    """Return whether every run met an objective's original time limit, even though the build had raised that limit."""
     limit = relaxation.limit
     if limit is None or not relaxation.objective:
         return False
@@ -247,7 +260,7 @@ def _all_runs_within_limit(relaxation: Relaxation, runs: list[PastRun]) -> bool:
 
 @dataclass(frozen=True, slots=True)
 class _StrictnessChecker:
-    """A comparer of the scenarios that a build ran with the versions that the protected branch requires."""
+    """A checker of whether the scenarios that a build ran are as strict as their versions on the protected branch."""
 
     reader: HistoryReader
     policy: Policy
@@ -286,9 +299,9 @@ class _StrictnessChecker:
         return next((one for one in candidates if one is not None), None)
 
     def is_weaker(self, result: PastScenario, newest: PastScenario) -> bool:
-        """Return whether a result's runs were less strict than required.
+        """Return whether a result ran a less strict version of its scenario than the protected branch requires.
 
-        Without git, the build's newest result is the reference.
+        Without git, ``newest``, the build's newest result, is the reference.
         """
         if result.invocation == newest.invocation or _same_settings(result, newest):
             return False
@@ -333,7 +346,10 @@ class _StrictnessChecker:
         )
 
     def find_missed_limits(self, result: PastScenario) -> RelaxedScenario | None:
-        """Return the protected branch's time limits that a passing result exceeded. Like failures, these keep counting."""
+        """Return the protected branch's time limits that a result exceeded, although it passed its own raised limits.
+
+        Like failures, these keep counting against the build.
+        """
         relaxed = self.find_relaxed(result.scenario, result, git_only=True)
         if relaxed is None:
             return None
@@ -344,7 +360,10 @@ class _StrictnessChecker:
         )
 
     def left(self, relaxed: RelaxedScenario, results: tuple[PastScenario, ...]) -> RelaxedScenario | None:
-        """Drop the relaxations for limits that were tightened after the build, and that its measured times meet anyway."""
+        """Return the ways in which a scenario was less strict than required that still matter, or None if none does.
+
+        A lower time limit does not matter if it was introduced after the build, and the measured times meet it anyway.
+        """
         runs = [run for result in results for run in result.runs]
         relaxed = structs.replace(relaxed, easings=tuple(_marked_if_missed(easing, results) for easing in relaxed.easings))
         late = tuple(one for one in relaxed.easings if not _all_runs_within_limit(one, runs))
@@ -355,9 +374,9 @@ class _StrictnessChecker:
         )
 
     def _limits_were_reviewed(self, results: tuple[PastScenario, ...]) -> bool:
-        """Return whether the build's limits were reviewed.
+        """Return whether the objectives' limits that the build ran with have been through code review.
 
-        They were if the build is merged, or if its protected branch ran another build with limits that were no stricter.
+        They have if the build is merged, or if its protected branch ran another build with limits that were no stricter.
         """
         if self.subject.merged_into:
             return True
@@ -406,9 +425,10 @@ class _StrictnessChecker:
         return _relaxed_or_none(where, (*find_relaxations(required, ran.scenarios[name]), *in_environment))
 
     def _reference_results(self, scenario: str, newest: PastScenario) -> Iterator[tuple[PastScenario, str]]:
-        """Yield the results that show how a scenario is defined, each with a description of its origin.
+        """Yield past results whose scenario definition serves as the standard of strictness if git has none.
 
-        They come from the protected branch, or from earlier builds if that branch has none.
+        They come from the protected branch, or from earlier builds if that branch has none. Each comes with a description of
+        its source.
         """
         own = self._protected_branch(newest)
         for branch in (own,) if own else self.policy.trunks:
@@ -428,7 +448,7 @@ class _StrictnessChecker:
 
 
 def _same_settings(result: PastScenario, other: PastScenario) -> bool:
-    """Return whether two results have the same known settings digest and the same injection windows."""
+    """Return whether two results ran with the same known scenario settings and the same spread of injection times."""
     return bool(result.context.settings) and (result.context.settings, distinct_windows([result])) == (
         other.context.settings,
         distinct_windows([other]),
@@ -436,7 +456,10 @@ def _same_settings(result: PastScenario, other: PastScenario) -> bool:
 
 
 def _fixed_offset_relaxation(required: Scenario, result: PastScenario) -> tuple[Relaxation, ...]:
-    """Return a relaxation if a result used a fixed injection offset although the scenario requires random ones."""
+    """Report a scenario as less strict than required if it injected its fault at a fixed time instead of a random one.
+
+    Returns one relaxation in that case, and otherwise an empty tuple.
+    """
     if not required.spread.ns or FIXED_OFFSET not in distinct_windows([result]):
         return ()
     return (Relaxation(sentence=f"spread: {format_duration(required.spread.ns)} → a fixed injection offset"),)
@@ -445,9 +468,10 @@ def _fixed_offset_relaxation(required: Scenario, result: PastScenario) -> tuple[
 def _same_file_relaxations(
     required: EnvironmentDescription | None, ran: EnvironmentDescription | None
 ) -> tuple[Relaxation, ...]:
-    """Return the relaxations between two versions of one environment file. Empty if the paths differ.
+    """Return the ways in which the environment file that a run used is less strict than its required version.
 
-    Running in a different environment is governed by the policy's environment classes instead.
+    Empty if the paths differ, because running in a different environment is governed by the policy's environment classes
+    instead.
     """
     if required is None or ran is None or required.path != ran.path:
         return ()
@@ -455,5 +479,8 @@ def _same_file_relaxations(
 
 
 def _relaxed_or_none(reference: str, relaxations: tuple[Relaxation, ...]) -> RelaxedScenario | None:
-    """Bundle relaxations with a description of the stricter ``reference``, or return None if there are none."""
+    """Wrap the ways in which a scenario is less strict than required in a ``RelaxedScenario``, or return None if empty.
+
+    ``reference`` describes where the stricter version is defined.
+    """
     return RelaxedScenario(than=reference, easings=relaxations) if relaxations else None

@@ -57,10 +57,11 @@ class Subject(Struct, frozen=True, kw_only=True):
 
     @property
     def commit(self) -> str:
+        """The commit of the build under test as the user gave it, or an empty string."""
         return self.pairs.get("commit", "")
 
     def distance(self, result: PastScenario) -> int | None:
-        """Return how many commits a result's commit precedes this one, or None if it is not a first-parent ancestor."""
+        """Return how many commits lie between a result's commit and this build, or None if it is no first-parent ancestor."""
         stated = result.subject.get("commit", "").strip().lower()
         found = (number for number, commit in enumerate(self.ancestors) if commit.startswith(stated))
         return next(found, None) if len(stated) >= MIN_HASH_LENGTH else None
@@ -71,9 +72,9 @@ class Subject(Struct, frozen=True, kw_only=True):
         return not is_hash or not self.ancestors or self.shallow or self.distance(result) is not None
 
     def with_resolved_branch(self, labels: Iterable[str]) -> Subject:
-        """Return the subject with the branch that it belongs to filled in.
+        """Return this build with the git branch that it belongs to filled in.
 
-        ``labels``: the branches that its results name, newest first. Release branches that git found take precedence.
+        ``tested_branches``: the branches that its results name, newest first. Release branches that git found take precedence.
         """
         named = [name for name in (self.pairs.get("branch", ""), *labels) if name]
         candidates = [*(name for name in named if name in self.lines), *self.lines] if self.lines else named
@@ -93,7 +94,7 @@ class Subject(Struct, frozen=True, kw_only=True):
         return bool(self.commit) and any(is_same_commit(name, candidate) for name in (self.commit, *self.aliases))
 
     def known(self, match: Match) -> bool:
-        """Return whether the subject has the commit or the digests that ``match`` needs to find its results."""
+        """Return whether this build has the commit or the binary digests by which ``match`` looks up its results."""
         stated = (self.commit,) if match == "commit" else (*self.members.values(), *self.digests)
         return bool(stated) and all(one.strip() for one in stated)
 
@@ -110,7 +111,10 @@ class Subject(Struct, frozen=True, kw_only=True):
         return bool(own) and all(own) if result.verdict == "pass" else any(own)
 
     def matches_movable_name(self, result: PastScenario) -> bool:
-        """Return whether a result is stored under a name that now points to this commit, but may not have done so then."""
+        """Return whether a result is stored under a git name, such as a tag, that now points to this build's commit.
+
+        The name may have pointed to another commit when the result was recorded.
+        """
         return result.subject.get("commit") in self.movable and result.at >= self.committed - _CLOCK_TOLERANCE_NS
 
     def _owns_binaries(self, binaries: Mapping[str, str]) -> bool:
@@ -121,14 +125,18 @@ class Subject(Struct, frozen=True, kw_only=True):
         )
 
     def announced_by(self, invocation: PastInvocation) -> bool:
-        """Return whether an invocation's subject names this build's commit. Only results have digests to match."""
+        """Return whether an invocation was labelled with this build's commit.
+
+        Digests are not compared, because only results have them.
+        """
         return self._matches_commit(invocation.subject.get("commit", ""))
 
     def matches_labels(self, labels: Mapping[str, str]) -> bool:
-        """Return whether every label of an override's subject matches this build. A digest may be any of its binaries."""
+        """Return whether this build matches every label that a gate override names. A digest may be any of its binaries."""
         return all(self._matches_label(key, value) for key, value in labels.items())
 
     def _matches_label(self, key: str, value: str) -> bool:
+        """Return whether this build matches one label of a gate override, such as its commit, digest or branch."""
         if key == "digest":
             return value in {*self.digests, *self.members.values()}
         if key == "commit":

@@ -42,7 +42,7 @@ class ObjectiveSample(Struct, frozen=True, kw_only=True):
 
 
 class BaselineRelease(Struct, frozen=True):
-    """The baseline runs of one earlier release, newest first."""
+    """The runs of one earlier release, newest first, that a build is compared with to detect a regression."""
 
     name: str
     runs: tuple[PastRun, ...]
@@ -93,7 +93,7 @@ def compare_samples(
 
 
 def baseline_sample(runs: Iterable[PastRun], objective: str) -> ObjectiveSample:
-    """Summarise one objective over baseline runs.
+    """Count one objective's runs and failures in an earlier release, and collect its recovery times for comparison.
 
     The times of failed runs are left out, so that a slow release does not become the standard.
     """
@@ -103,7 +103,7 @@ def baseline_sample(runs: Iterable[PastRun], objective: str) -> ObjectiveSample:
 
 
 def candidate_sample(results: Iterable[PastScenario], objective: str, *, failures_count_as_times: bool) -> ObjectiveSample:
-    """Summarise one objective over the runs of the build under test.
+    """Count one objective's runs and failures in the build under test, and collect its recovery times for comparison.
 
     An undecided run counts as the worst possible time, so that losing evidence never helps. Set ``failures_count_as_times`` if
     an override accepts the failures, because nothing else would then notice how long they took.
@@ -122,6 +122,7 @@ def candidate_sample(results: Iterable[PastScenario], objective: str, *, failure
 
 
 def find_objective(run: PastRun, name: str) -> PastObjective | None:
+    """Return the outcome of the named objective in a past run, or None if the run does not have that objective."""
     return next((one for one in run.objectives if one.name == name), None)
 
 
@@ -183,8 +184,10 @@ def _describe_slower_pairs(old: ObjectiveSample, new: ObjectiveSample) -> str:
 
 
 def _format_lower_bound(ns: float) -> str:
+    """Format the lower bound of a duration in ns, or return ``unbounded`` if it stands for a missing measurement."""
     return "unbounded" if ns >= WORST_TIME.lo else format_lower_bound(int(ns))
 
 
 def _format_upper_bound(ns: float) -> str:
+    """Format the upper bound of a duration in ns, or return ``unbounded`` if it is infinite."""
     return "unbounded" if ns == float("inf") else format_upper_bound(int(ns))

@@ -59,7 +59,10 @@ def _times_under_raised_limit(case: RequiredScenario, objective: str) -> list[in
 
 
 def time_override_command(case: RequiredScenario, objective: str) -> str:
-    """Return the command that accepts an objective's longest measured time, although it met the run's own limit."""
+    """Return the ``gate override`` command that accepts an objective's longest measured recovery time.
+
+    It is for runs that met their own limit, and still block the release.
+    """
     found = (find_objective(run, objective) for result in case.own for run in result.runs)
     return _format_override_command(
         case, (objective,), _within_option(max((one.hi or 0 for one in found if one is not None), default=0))
@@ -72,12 +75,12 @@ def _within_option(ns: int) -> str:
 
 
 def nights_override_command(case: RequiredScenario, objectives: Sequence[str], nights: int) -> str:
-    """Return the ``gate override`` command that accepts a number of failed nights for these objectives."""
+    """Return the ``gate override`` command that accepts a number of failed nightly runs for these objectives."""
     return _format_override_command(case, objectives, f"--failing-runs {nights}")
 
 
 def spread_rerun_command(case: RequiredScenario, repeats: int, window_ns: int, *, cluster: str) -> str:
-    """Return the command that reruns a scenario ``repeats`` times at different offsets of an injection window."""
+    """Return the command that reruns a scenario ``repeats`` times, with fault injection times spread over ``window_ns``."""
     return rerun_command(
         case, "--repeat", str(repeats), "--spread", str(Duration(window_ns or _DEFAULT_WINDOW_NS)), cluster=cluster
     )
@@ -100,12 +103,15 @@ def rerun_command(case: RequiredScenario, *extra: str, cluster: str = "", runs: 
 
 
 def restore_and_run_command(case: RequiredScenario, cluster: str = "") -> str:
-    """Return the command that runs a scenario as defined by the commit that sets the limits."""
+    """Return the shell command that restores the required version of a scenario's files from git, and then runs it."""
     return " && ".join([*_restore_commands(_restore_plan_for(case, cluster)), _format_run_command(case, (), cluster, 0)])
 
 
 def with_environment_step(item: Item, case: RequiredScenario) -> Item:
-    """Add a manual step if the build's own environment file or scripts lack something that the scenario needs."""
+    """Prefix a gate check's remedy with the manual edits that the build's checkout needs before the suggested rerun.
+
+    They are needed if the build's own environment file or scripts lack something that the scenario needs.
+    """
     planned = (_restore_plan_for(case, cluster) for cluster in ("", *case.requirement.clusters))
     restored = (one for one in planned if one and any(line.startswith(tuple(_restore_commands(one))) for line in item.commands))
     steps = dict.fromkeys(step for one in restored for step in _manual_steps(one))
@@ -129,12 +135,12 @@ def _manual_steps(defined: DefinedScenario) -> Iterator[str]:
 
 
 def was_run_in(case: RequiredScenario, cluster: str) -> bool:
-    """Return whether an earlier run shows a cluster's environment, so that a command can be suggested for it."""
+    """Return whether the history has a run in this cluster whose options a suggested rerun command can copy."""
     return any(cluster_of(one) == cluster for one in case.command_templates)
 
 
 def _restore_plan_for(case: RequiredScenario, cluster: str) -> DefinedScenario | None:
-    """Return the required scenario, with the files to restore for the environment that the command will use."""
+    """Return a required scenario's definition, with the files that a rerun in ``cluster`` must first restore from git."""
     if (defined := case.defined) is None:
         return None
     return case.with_env_option.get((defined.file, defined.scenario.id), {}).get(
@@ -174,9 +180,9 @@ def _format_run_command(case: RequiredScenario, extra: Sequence[str], cluster: s
 
 
 def _pick_template(case: RequiredScenario, cluster: str) -> PastScenario | None:
-    """Return the earlier result whose options a suggested command reuses.
+    """Pick the earlier result whose command-line options a suggested rerun command copies.
 
-    That is the best candidate, unless only another environment is known to produce a verdict.
+    That is the first candidate in the cluster, unless only another environment is known to produce a pass or fail verdict.
     """
     templates = [one for one in case.command_templates if cluster in ("", cluster_of(one))]
     if not templates or templates[0] not in case.own:

@@ -24,12 +24,12 @@ from meshkit_chaos.judge.verdict import VerdictName
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RequiredScenario:
-    """A scenario that a requirement selects, with all the evidence and overrides that affect its gate item.
+    """A scenario that the release gate requires a build to pass, with all the results and overrides that bear on it.
 
     ``own``: the build's results, newest first. ``waivers``: by objective, the overrides that accept a result that did not pass.
     ``standby``: the overrides for objectives that passed, which may accept that they are slower than in earlier releases.
     ``attributed``: failures that count in addition to the build's own results. ``nightly_overrides``: the overrides that accept
-    the number of failed nights. ``branch``: the build's protected branch, if known. ``renewed``: the objectives for which
+    the number of failed nightly runs. ``branch``: the build's protected branch, if known. ``renewed``: the objectives for which
     another override on that branch needs a second approver. ``branch_remedy``: the remedy if the build's branch may not have
     the scenario at all.
     """
@@ -76,23 +76,29 @@ class RequiredScenario:
 
     @property
     def command_templates(self) -> tuple[PastScenario, ...]:
-        """The results whose options a suggested command can reuse, best first."""
+        """The earlier results whose command-line options a suggested rerun command can copy, best first."""
         usable = (one for one in self.trail if one.context.environment not in self.foreign_environments)
         siblings = (one for one in self.siblings if in_required_class(self.requirement, one))
         return (*self.own, *siblings, *usable)
 
     def without_weaker_runs(self, results: Iterable[PastScenario]) -> tuple[PastScenario, ...]:
-        """Drop the results whose runs were less strict than required. Failures are always kept."""
+        """Drop the results that ran a less strict version of the scenario than the gate requires. Failures are always kept."""
         return tuple(one for one in results if one.verdict == "fail" or one.invocation not in self.weaker)
 
     @property
     def every(self) -> tuple[PastScenario, ...]:
-        """All results that an override must accept: the build's current results and its attributed failures."""
+        """All results that a gate override must accept for this scenario.
+
+        These are the build's current results, and other failures that count against it, such as pruned ones.
+        """
         return (*self.current_results, *(one.result for one in self.attributed))
 
     @property
     def current_results(self) -> tuple[PastScenario, ...]:
-        """The build's results, without undecided ones that a newer pass or failure in the same cluster replaced."""
+        """The build's results of this scenario, without inconclusive or invalid ones that a newer result has replaced.
+
+        Only a pass or failure in the same cluster replaces a result.
+        """
         decided: set[str] = set()
         kept = []
         for result in self.own:
@@ -115,7 +121,7 @@ class RequiredScenario:
 
     @property
     def repeated_run_ids(self) -> frozenset[str]:
-        """The ids of the failed, incomplete runs that were followed by a complete result of the build."""
+        """The ids of the runs that failed and were interrupted, after which the build ran the scenario again to completion."""
         complete = [
             one for one in self.own if one.verdict in ("pass", "fail") and one.runs and all(map(completed_cleanly, one.runs))
         ]
@@ -127,7 +133,7 @@ class RequiredScenario:
         )
 
     def counted_objectives(self, result: PastScenario) -> tuple[str, ...]:
-        """Return the ids of the objectives that count in a result.
+        """Return the ids of the objectives in a result that the gate requirement checks.
 
         If the result lacks a required objective, a failed objective may be that one under an old id, and counts too.
         """
@@ -143,7 +149,7 @@ class RequiredScenario:
 def build_required_scenario(
     requirement: Requirement, scenario: str, evidence: Evidence, *, now: int, subject: Subject
 ) -> RequiredScenario:
-    """Collect the evidence that applies to one scenario of one requirement."""
+    """Collect from the gate's evidence the results and other facts that apply to one scenario of one requirement."""
     ignored = frozenset[str]() if requirement.simulated else evidence.simulated
     tested = evidence.tested.get(scenario, ())
     own = tuple(one for one in tested if (in_required_class(requirement, one) if one.runs else one.invocation not in ignored))
@@ -193,7 +199,10 @@ def make_item(
     commands: Sequence[str] = (),
     verdict: VerdictName | None = None,
 ) -> Item:
-    """Build the decision item for a required scenario. ``commands`` are appended to the remedy."""
+    """Build the gate's check result for a required scenario, with the outcome ``code`` and ``sentence`` as explanation.
+
+    ``remedy`` tells the user how to open the gate, and ``commands`` are appended to it.
+    """
     return Item(
         requirement=case.requirement.id,
         scenario=case.scenario,
@@ -254,5 +263,5 @@ def passed_without_override(case: RequiredScenario, result: PastScenario) -> boo
 
 
 def describe_pass(case: RequiredScenario) -> str:
-    """Return the opening words of a sentence about a build that passed, or whose failure an override accepts."""
+    """Return "it passed", or "an override accepts its failure", to begin a gate message about a required scenario."""
     return "an override accepts its failure" if case.waivers else "it passed"

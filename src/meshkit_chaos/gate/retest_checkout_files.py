@@ -26,7 +26,7 @@ _PLACEHOLDER: Final = re.compile(r"\$\{[^{}\s]+\}")
 
 
 class RestorePlanner:
-    """A planner for the files that a checkout of the build must restore to run each required scenario.
+    """A planner of the files to restore from a later git commit, so that an older build can run the required scenarios.
 
     ``build`` is the build's full hash, or empty if git does not know it. ``built`` are the build's own scenarios.
     """
@@ -48,7 +48,7 @@ class RestorePlanner:
         in_build = {name: one.file for name, one in self._same_id.items()} if self._build else None
 
         def plan(scenario: DefinedScenario) -> DefinedScenario:
-            """Return one required scenario with its restore details filled in."""
+            """Return one required scenario with the files that the build's checkout must restore from git to run it."""
             # Restoring a file from one commit removes the scenarios that another commit added to it.
             restore = self._differs_from_build(scenario) or any(
                 file == scenario.file and commit != scenario.commit for file, commit in restored
@@ -66,7 +66,7 @@ class RestorePlanner:
         return tuple(map(plan, defined))
 
     def with_env_option(self, defined: DefinedScenario, path: str) -> DefinedScenario:
-        """Return a scenario with its restore details planned again for a run with ``--env path``."""
+        """Return a required scenario with the files to restore from git before it is run with ``--env path``."""
         required, own = (self._environment(path, commit) for commit in (defined.commit, self._build))
         weaker = required is not None and own is not None and bool(find_environment_relaxations(required, own))
         defined = structs.replace(defined, environment=path, needs=(), own_environment="", lacks=())
@@ -120,7 +120,10 @@ class RestorePlanner:
         return structs.replace(defined, needs=needs, own_environment=own_environment, lacks=lacks, changed_scripts=changed)
 
     def _changed_scripts(self, file: str, commit: str, path: str) -> tuple[str, ...]:
-        """Return the changed files that a scenario file names, or that the actions and checks of an environment name."""
+        """Return the scripts and other files that a scenario uses and that were modified between the build and ``commit``.
+
+        They are named by the scenario ``file``, or by the actions and checks of the environment file at ``path``.
+        """
         changed = self._referenced_files(self._text(file, commit), file, commit, status="M")
         if (required := self._environment(path, commit)) is not None:
             means = repr((required.levers, required.named_levers, required.roles, required.observe, required.clients))
@@ -130,9 +133,11 @@ class RestorePlanner:
     def _find_environment_needs(
         self, file: str, commit: str, path: str, own_path: str
     ) -> tuple[tuple[str, ...], str, tuple[str, ...]]:
-        """Return the files to restore, the build's environment file to use, and the keys to copy into that file.
+        """Work out what the build's checkout needs in order to run the version of a scenario ``file`` at ``commit``.
 
-        The build's settings of the system under test are never replaced.
+        ``path`` is the environment file at that commit, and ``own_path`` is the build's. Returns the files to restore from git,
+        the build's environment file to use, and the keys to copy into that file. The build's settings of the system under test
+        are never replaced.
         """
         required, own = self._environment(path, commit), self._environment(own_path, self._build)
         scripts = self._added_files(file, commit)
@@ -154,9 +159,10 @@ class RestorePlanner:
     def _changed_exposition_file(
         self, required: EnvironmentDescription, commit: str, *, exclude: Iterable[str]
     ) -> tuple[str, ...]:
-        """Return the environment's saved metrics page if it changed since the build and is not in ``exclude``.
+        """Return the path of an environment's saved sample of ``/metrics`` output if that file changed since the build.
 
-        Queries are checked against the saved page, so a newer scenario needs the newer page.
+        The tuple is empty otherwise, or if the path is in ``exclude``. Queries are checked against the saved sample, so a newer
+        scenario needs the newer one.
         """
         if required.metrics is None or not required.metrics.exposition:
             return ()
@@ -168,7 +174,11 @@ class RestorePlanner:
         return self._referenced_files(self._text(file, text_at or commit), file, commit, status="A")
 
     def _referenced_files(self, text: str, file: str, commit: str, *, status: str) -> tuple[str, ...]:
-        """Return the files with a git status that ``text``, taken from ``file``, refers to, except environment files."""
+        """Return the files mentioned in ``text`` that were added or modified between the build and ``commit``.
+
+        ``status`` is git's letter for the kind of change, A or M. ``text`` comes from ``file``, and its paths are relative to
+        that file. Environment files are left out.
+        """
         changed = [name for name, letter in self._changes(commit).items() if letter == status and name != file]
         words = {word.removeprefix("${environment.dir}/") for word in _WORD.findall(text)}
         globs = {_PLACEHOLDER.sub("*", word) for word in words}

@@ -24,7 +24,10 @@ from meshkit_chaos.text_formatting import format_list
 
 
 def check_run_settings(evidence: Evidence, policy: Policy, sources: ScenarioSources) -> Evidence:
-    """Return the evidence without passes that tested another commit's settings, and with notes on other differences."""
+    """Remove from the gate's evidence the passes that ran with the environment settings of another commit.
+
+    Other differences from the build's environment file are added as remarks for the decision.
+    """
     if policy.match != "commit" or evidence.files is None:
         return evidence
     tested, trail, misplaced = dict(evidence.tested), dict(evidence.trail), {}
@@ -70,17 +73,25 @@ def _foreign_environment_paths(evidence: Evidence, sources: ScenarioSources, res
 
 
 def _settings_key(result: PastScenario) -> tuple[str, tuple[str, ...]]:
-    """Return a key that is equal for results from the same environment, so that one record serves all of them."""
+    """Return a key that is equal for results that ran with the same settings and options.
+
+    Only one run record per key must then be read.
+    """
     return result.context.settings or result.invocation, result.context.options
 
 
 def _unique_by_invocation(results: tuple[PastScenario, ...]) -> list[PastScenario]:
+    """Return one scenario result per invocation. The last one wins."""
     return list({one.invocation: one for one in results}.values())
 
 
 @dataclass(frozen=True, slots=True)
 class _SettingsComparison:
-    """The environment that a run deployed, the build's file for the same system, and the required scenarios that use it."""
+    """A comparison of the environment settings that a run used with those in the build's own environment file.
+
+    ``ran`` is what the run deployed, ``own`` is the build's file for the same system, and ``required`` are the required
+    scenarios that use it.
+    """
 
     ran: EnvironmentDescription
     own: EnvironmentDescription
@@ -88,7 +99,7 @@ class _SettingsComparison:
 
     @property
     def changed(self) -> tuple[str, ...]:
-        """The settings in which the run's file differs from the build's."""
+        """The keys in which the environment file that the run used differs from the build's own environment file."""
         return changed_settings(self.own, _without_var_options(self.ran, self.own))
 
     def source_of_settings(self, sources: ScenarioSources) -> str:
@@ -115,9 +126,9 @@ class _SettingsComparison:
 
 
 def _compare_settings(evidence: Evidence, sources: ScenarioSources, result: PastScenario) -> _SettingsComparison | None:
-    """Pair the environment that a result ran in with the build's version of that file, or return None.
+    """Compare the environment that a result ran in with the build's own version of that environment file.
 
-    If the build lacks that file, the environment file of the scenario is used.
+    If the build lacks that file, the environment file of the scenario is used. Returns None if either version is unavailable.
     """
     record = sources.recorded(result.invocation)
     ran = record.environments.get(result.scenario) if record is not None else None

@@ -61,7 +61,7 @@ _RERUN_REMEDY: Final = "run it for this build, and import the results"
 
 
 def evaluate_scenario(case: RequiredScenario, evidence: Evidence, policy: Policy) -> Item:
-    """Run all checks on one required scenario and return its decision item."""
+    """Run all of the release gate's checks on one required scenario, and return the outcome with its explanation."""
     item = (
         (_check_failures(case) if case.attributed else None)
         or _check_missing_result(case)
@@ -91,7 +91,10 @@ def evaluate_scenario(case: RequiredScenario, evidence: Evidence, policy: Policy
 def _with_result_details(
     item: Item, case: RequiredScenario, newest: PastScenario | None, *, first_bad: Sighting | None, last_good: Sighting | None
 ) -> Item:
-    """Complete an item with the newest result's details, the failure streak, and notes on invalid or simulated runs."""
+    """Complete a gate check result with details of the scenario's newest result and of when it started to fail.
+
+    Remarks on invalid or simulated runs are added too.
+    """
     simulated = any(one.simulated for one in case.own)
     return structs.replace(
         item,
@@ -108,7 +111,10 @@ def _with_result_details(
 
 
 def _invalidation_notes(case: RequiredScenario) -> tuple[str, ...]:
-    """Return a note on the build's results that are ignored because runs were marked as invalid, with the reasons."""
+    """Return a remark for the gate report on the build's results that are ignored because runs were marked as invalid.
+
+    It includes the reasons that were given. The tuple is empty if there are no such results.
+    """
     harmless = [result for result in case.set_aside if result not in case.every]
     reasons = {run.invalidated: None for result in harmless for run in result.runs if run.invalidated}
     if not reasons:
@@ -119,7 +125,10 @@ def _invalidation_notes(case: RequiredScenario) -> tuple[str, ...]:
 
 
 def _check_missing_result(case: RequiredScenario) -> Item | None:
-    """Return an item if the build has no result in the required class, or an announced result is missing."""
+    """Return a blocking gate check if the build has no result of the scenario in the required environment class.
+
+    It also blocks if an invocation scheduled the scenario but left no result. Otherwise, this returns None.
+    """
     if case.vanished:
         gone = max(one.at for one in case.vanished)
         sentence = f"it was scheduled at {format_utc_minute(gone)}, but the history has no result for it"
@@ -157,7 +166,10 @@ def _check_missing_result(case: RequiredScenario) -> Item | None:
 
 
 def _check_doubtful_pass(case: RequiredScenario) -> Item | None:
-    """Return an item if a pass was recorded for the build, but may have tested another build."""
+    """Return a blocking gate check if a pass was recorded for the build, but may have tested another build.
+
+    That is so if it ran with another commit's settings, or is stored under a git name that can move.
+    """
     if case.misplaced:
         return _first_run_item(
             case, "other-subject", case.misplaced, "run it in a checkout of this build, and import the results"
@@ -170,7 +182,7 @@ def _check_doubtful_pass(case: RequiredScenario) -> Item | None:
 
 
 def _wrong_class_item(case: RequiredScenario, sentence: str, *, lacks_suffix: bool) -> Item:
-    """Build the item for a scenario that ran in the wrong environment class.
+    """Build the blocking gate check for a scenario that ran in another environment class than the policy requires.
 
     ``lacks_suffix``: the policy's class name only lacks the ``-*`` suffix.
     """
@@ -189,7 +201,7 @@ def _wrong_class_item(case: RequiredScenario, sentence: str, *, lacks_suffix: bo
 
 
 def _first_run_item(case: RequiredScenario, code: ItemCode, sentence: str, remedy: str) -> Item:
-    """Build an item whose remedy is to run the scenario for this build for the first time.
+    """Build a blocking gate check whose suggested remedy is to run the scenario for this build for the first time.
 
     The build may be older than the scenario, so the command fetches the scenario file first.
     """
@@ -216,14 +228,14 @@ def _first_run_item(case: RequiredScenario, code: ItemCode, sentence: str, remed
 def _rerun_item(
     case: RequiredScenario, code: ItemCode, sentence: str, *, remedy: str = _RERUN_REMEDY, verdict: VerdictName | None = None
 ) -> Item:
-    """Build an item whose remedy includes the command that runs the scenario again."""
+    """Build a blocking gate check whose suggested remedy includes the command that runs the scenario again."""
     return make_item(case, code, sentence, remedy=remedy, commands=[rerun_command(case)], verdict=verdict)
 
 
 def _simulated_only_item(case: RequiredScenario, simulated: tuple[PastScenario, ...]) -> Item:
-    """Build the item for a scenario that ran only in a simulated environment.
+    """Build the blocking gate check for a scenario that ran only in a simulated environment.
 
-    A note gives the simulated outcome, so that users who try out a policy can see what it would do.
+    A remark gives the simulated outcome, so that users who try out a policy can see what it would do.
     """
     accepting = replace(case, requirement=structs.replace(case.requirement, simulated=True), own=simulated)
     problem = (
@@ -243,7 +255,7 @@ def _simulated_only_item(case: RequiredScenario, simulated: tuple[PastScenario, 
 
 
 def _check_failures(case: RequiredScenario) -> Item | None:
-    """Return an item if the build has a failure, however old, that no override accepts."""
+    """Return a failed gate check if the build has failed the scenario, however long ago, and no override accepts that."""
     attributed = ((one.result, f"{one.why}: ") for one in case.attributed)
     for result, why in (*((one, "") for one in case.own), *attributed):
         bad = [
@@ -274,7 +286,10 @@ def _check_failures(case: RequiredScenario) -> Item | None:
 
 
 def _find_unmeasured_result(case: RequiredScenario, objectives: list[str]) -> PastScenario | None:
-    """Return an undecided result that measured nothing that an override could accept, if there is one."""
+    """Return a result that neither passed nor failed, and has no measured time that a gate override could accept.
+
+    Only the given objectives are considered. Returns None if there is no such result.
+    """
     undecided = (one for one in case.every if one.verdict not in ("pass", "fail"))
     runs = (
         (one, run)
@@ -287,14 +302,18 @@ def _find_unmeasured_result(case: RequiredScenario, objectives: list[str]) -> Pa
 
 
 def _find_interrupted_result(case: RequiredScenario) -> PastScenario | None:
-    """Return a result whose options to reuse, if a failed run was interrupted and the scenario has not run since."""
+    """Find a result with a failed run that was interrupted, after which the scenario has not run to completion again.
+
+    The suggested rerun command copies its options. If it is not one of the build's own results, the newest of those is
+    returned.
+    """
     waiting = (one for one in case.every if any(run.verdict == "fail" and not case.can_accept(run) for run in one.runs))
     found = next(waiting, None)
     return found if found is None or found in case.own else case.newest
 
 
 def _find_stale_result(case: RequiredScenario) -> PastScenario | None:
-    """Return the newest result if it is stale.
+    """Return the build's newest result of the scenario if it is older than the gate requirement allows.
 
     The run that replaces it may take longer than an override written now would accept.
     """
@@ -303,7 +322,7 @@ def _find_stale_result(case: RequiredScenario) -> PastScenario | None:
 
 
 def _override_commands_for_failures(case: RequiredScenario) -> list[str]:
-    """Return override commands for every objective that the build failed, so that one round of approvals is enough."""
+    """Return ``gate override`` commands for every objective that the build failed, so that all can be approved at once."""
     failed = (name for one in case.every for name in case.counted_objectives(one) if one.objectives.get(name) == "fail")
     return override_commands(case, [name for name in dict.fromkeys(failed) if name not in case.waivers])
 
@@ -321,7 +340,10 @@ def _describe_failure(result: PastScenario, objectives: Iterable[str]) -> str:
 
 
 def _check_newest_result(case: RequiredScenario) -> Item | None:
-    """Return an item if the newest result is no pass: it lacks an objective, is undecided, or has no runs."""
+    """Return a blocking gate check if the build's newest result of the scenario is not a pass, or else None.
+
+    The result may lack a required objective, be inconclusive or invalid, or have no runs.
+    """
     result = case.newest
     if result is None or meets_requirement(case, result):
         return None
@@ -354,7 +376,7 @@ def _check_newest_result(case: RequiredScenario) -> Item | None:
 
 
 def _check_age_and_run_count(case: RequiredScenario) -> Item | None:
-    """Return an item if the newest pass is too old, or too few recent runs passed."""
+    """Return a blocking gate check if the scenario's newest pass is too old, or too few recent runs passed."""
     result = case.newest
     assert result is not None
     limit = case.requirement.fresh
@@ -381,7 +403,7 @@ def _check_age_and_run_count(case: RequiredScenario) -> Item | None:
 
 
 def _check_untested_variant(case: RequiredScenario) -> Item | None:
-    """Return an item if another file has a different scenario with the same id, which did not run.
+    """Return a blocking gate check if another scenario file has a different scenario with the same id, which did not run.
 
     A glob, a tag or a module selects both scenarios.
     """
@@ -415,9 +437,9 @@ def _check_untested_variant(case: RequiredScenario) -> Item | None:
 
 
 def _check_each_file(case: RequiredScenario) -> Item | None:
-    """Return an item if any of the files that share the scenario's id has a stale or undecided result.
+    """Return a blocking gate check if one of several files that define the scenario's id has no recent pass.
 
-    A pass from one file does not make up for another file.
+    Its result is then stale, or neither passed nor failed. A pass from one file does not make up for another file.
     """
     if case.scenario in explicit_scenarios(case.requirement):
         return None
@@ -430,7 +452,7 @@ def _check_each_file(case: RequiredScenario) -> Item | None:
 
 
 def _check_each_file_per_cluster(case: RequiredScenario) -> Item | None:
-    """Return an item if a required cluster did not pass the scenario of each file that has its id.
+    """Return a blocking gate check if a required cluster did not pass the scenario of every file that defines its id.
 
     Clusters that each have a file of their own are exempt from the other files.
     """
@@ -454,7 +476,7 @@ def _check_each_file_per_cluster(case: RequiredScenario) -> Item | None:
 
 
 def _find_clusters_without_pass(case: RequiredScenario) -> dict[str, Item]:
-    """Return an item for each required cluster that has no sufficient pass.
+    """Return a blocking gate check, by cluster, for each required cluster in which the scenario has no sufficient pass.
 
     A pass in one cluster does not make up for another cluster whose job never finished or was inconclusive.
     """
@@ -472,7 +494,7 @@ def _find_clusters_without_pass(case: RequiredScenario) -> dict[str, Item]:
 
 
 def _missing_clusters_item(case: RequiredScenario, lacking: dict[str, Item]) -> Item:
-    """Combine the items of the clusters without a pass into one item."""
+    """Combine the blocking gate checks of the clusters in which a scenario did not pass into a single check."""
     first, *others = lacking
     more = f"; no pass from {format_list(others)} either" if others else ""
     unnamed = sorted(set(map(cluster_of, case.own)) - {"", *case.requirement.clusters})
@@ -486,7 +508,7 @@ def _missing_clusters_item(case: RequiredScenario, lacking: dict[str, Item]) -> 
 
 
 def _future_result_item(case: RequiredScenario, result: PastScenario) -> Item:
-    """Build the item for a result that is dated in the future.
+    """Build the blocking gate check for a result whose timestamp is in the future.
 
     Such a result stays the newest until its time arrives, however often the scenario runs, so it must be marked as invalid.
     """
@@ -502,7 +524,7 @@ def _future_result_item(case: RequiredScenario, result: PastScenario) -> Item:
 
 
 def _check_strictness(case: RequiredScenario) -> Item | None:
-    """Return an item if the build passed a less strict scenario than the protected branch defines.
+    """Return a blocking gate check if the build passed a less strict scenario than the protected branch defines.
 
     An override can accept a time beyond the protected branch's limit, like any other time.
     """
@@ -542,7 +564,10 @@ def _counts_as_passed(case: RequiredScenario, run: PastRun) -> bool:
 
 
 def _check_regression(case: RequiredScenario, evidence: Evidence, policy: Policy) -> Item:
-    """Return the item for a scenario that met its limits, after any required comparison with earlier releases."""
+    """Return the gate check for a scenario that met its limits, after any required test for a regression.
+
+    That test compares the build's runs with those of earlier releases.
+    """
     result = case.newest
     assert result is not None
     used = [name for name in case.counted_objectives(result) if name in case.waivers]
@@ -566,7 +591,10 @@ def _check_regression(case: RequiredScenario, evidence: Evidence, policy: Policy
 
 
 def _waive_raised_limits(base: Item, case: RequiredScenario, relaxed: RelaxedScenario) -> Item:
-    """Mark an item as waived, because overrides accept times that exceed the protected branch's limits."""
+    """Mark a passing gate check as waived, because the build exceeded the protected branch's time limits.
+
+    The build passed only under its own raised limits, and overrides accept the measured times.
+    """
     fresh = [entry for name, entry in case.standby.items() if any(one.objective == name for one in relaxed.easings)]
     accepted_by = "; ".join(f"{entry.objective} {entry.accept}, by {entry.approver}" for entry in fresh)
     sentence = f"over its limit {relaxed.than}, but accepted by override: {accepted_by}" if fresh else base.sentence
@@ -574,7 +602,7 @@ def _waive_raised_limits(base: Item, case: RequiredScenario, relaxed: RelaxedSce
 
 
 def _passing_item(case: RequiredScenario, result: PastScenario, waived: list[str]) -> Item:
-    """Build the item for a scenario that passed, or whose ``waived`` objectives are accepted by overrides."""
+    """Build the gate check for a scenario that passed, or whose failed objectives (``waived``) overrides accept."""
     flaky = ("flaky: some of its runs failed, but few enough for its `repeats` setting",) if result.flaky else ()
     if waived:
         accepted = "; ".join(f"{name} {case.waivers[name].accept}, by {case.waivers[name].approver}" for name in waived)
@@ -587,7 +615,10 @@ def _passing_item(case: RequiredScenario, result: PastScenario, waived: list[str
 
 
 def _apply_comparisons(base: Item, case: RequiredScenario, policy: Policy, *, found: dict[str, ComparedObjective]) -> Item:
-    """Update a passing item with the release comparisons: a regression, a waiver, a missing baseline or a note."""
+    """Update a passing gate check with the statistical comparisons of the build against earlier releases.
+
+    The check may become a regression, be waived by an override, block for lack of baseline runs, or gain a remark.
+    """
     assert policy.regression is not None
     comparisons = tuple(one for detail in found.values() for one in detail.comparisons)
     accepted = {
@@ -634,4 +665,5 @@ def _find_accepting_override(case: RequiredScenario, comparison: Comparison) -> 
 
 
 def _replace_item(item: Item, **changes: object) -> Item:
+    """Return a copy of a gate check result with the given fields replaced."""
     return structs.replace(item, **changes)

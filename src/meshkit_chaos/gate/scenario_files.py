@@ -17,7 +17,7 @@ from meshkit_chaos.scenario.model import Scenario
 
 
 class DefinedScenario(Struct, frozen=True, kw_only=True):
-    """A scenario as defined in ``file`` at ``commit``, with what a checkout of the build needs in order to run it.
+    """A scenario as git defines it in ``file`` at ``commit``, with what a checkout of the build needs to run it.
 
     ``was`` is its former id. ``environment`` is the path of the environment that its file names. ``needs``: the other files
     that a checkout of the build must restore with the scenario file.
@@ -76,7 +76,10 @@ class DefinedScenario(Struct, frozen=True, kw_only=True):
 
 
 class UnknownLimits(Struct, frozen=True, kw_only=True):
-    """Why the commit that sets a build's limits cannot be read, the command that fetches it, and what else may help."""
+    """The reason why the gate cannot read the git commit that defines a build's required scenarios and their limits.
+
+    ``command`` fetches that commit, and ``others`` describes what else may help.
+    """
 
     cause: str
     command: str
@@ -109,9 +112,10 @@ class ScenarioFiles(Struct, frozen=True, kw_only=True):
     of_build: tuple[str, ...] = ()
 
     def unlisted_branch_advice(self, default_branch: str) -> str:
-        """Return advice to list the release branch in the policy, because its fork point cannot be changed.
+        """Return advice to add the build's release branch to the gate policy's ``branches``, or an empty string.
 
-        Empty unless the build is on an unlisted release branch.
+        Until it is listed, such a branch keeps the scenarios of its fork point, which cannot be changed. The text is empty for
+        any other build.
         """
         if not self.unlisted:
             return ""
@@ -135,6 +139,7 @@ def closest_definition(
     used = PurePath(environment.path if environment is not None else "")
 
     def distance(definition: DefinedScenario) -> tuple[int, bool, bool, int]:
+        """Return a sort key for how much a definition differs from the scenario that was run. The closest sorts first."""
         named = PurePath(definition.environment)
         weaker, stricter = find_relaxations(definition.scenario, ran), find_relaxations(ran, definition.scenario)
         return len(weaker), named != used, named.name != used.name, len(stricter)

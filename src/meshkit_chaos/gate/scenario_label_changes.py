@@ -20,6 +20,7 @@ LaterLabels = Callable[[Sequence[PastScenario]], Iterable[PastScenario]]
 
 
 def no_later_labels(_failures: Sequence[PastScenario]) -> Iterable[PastScenario]:
+    """Return nothing. This is the default lookup of scenarios' later tags, modules and severities when git is not used."""
     return ()
 
 
@@ -32,7 +33,10 @@ def relabelled_failures(
     later_labels: LaterLabels,
     other_ids: Mapping[str, tuple[str, ...]],
 ) -> Iterator[PastScenario]:
-    """Yield the build's failures again, with the labels that they have had since. ``results`` are the build's."""
+    """Yield copies of the build's failures with each later version of their scenario's tags, modules and severity.
+
+    A policy that selects by today's labels then still finds them. ``results`` are all of the build's results.
+    """
     by_label = [
         requirement for requirement in policy.requirements if requirement.tags or requirement.modules or requirement.severity
     ]
@@ -59,7 +63,11 @@ def relabelled_failures(
 def _successors(
     before: Sequence[PastScenario], current: Sequence[PastScenario], labels: Callable[[PastScenario], tuple[str, ...]]
 ) -> dict[str, set[str]]:
-    """Find the labels that were renamed: none of the scenarios that had one still has it, and all of them gained another."""
+    """Map each scenario tag or module name that was renamed to its new names.
+
+    A label was renamed if none of the scenarios that had it in ``before`` still has it in ``current``, and all of them gained
+    another. ``labels`` returns a scenario's tags or its modules.
+    """
     now = {scenario.scenario: set(labels(scenario)) for scenario in current}
     survivors = [scenario for scenario in before if scenario.scenario in now]
     renamed = {}

@@ -36,6 +36,7 @@ def select_scenarios(
 
 
 def _matches_id_patterns(requirement: Requirement, scenario: str) -> bool:
+    """Return whether a scenario id matches any of the ids or globs that a gate requirement lists."""
     return any(fnmatchcase(scenario, pattern) for pattern in requirement.scenarios)
 
 
@@ -81,7 +82,10 @@ def is_simulated_result(result: PastScenario) -> bool:
 
 
 def counts_as_exercise(policy: Policy, result: PastScenario) -> bool:
-    """Return whether a result tested its modules with a fault, in an environment that the policy accepts."""
+    """Return whether a result shows that the code modules its scenario covers were tested with a fault.
+
+    The run must have injected a fault, in an environment that the gate policy accepts.
+    """
     wanted = policy.environment_class
     matches = _class_matches(wanted, result)
     return (

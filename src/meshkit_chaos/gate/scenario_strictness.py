@@ -25,7 +25,7 @@ from meshkit_chaos.text_formatting import format_duration
 
 
 class Relaxation(Struct, frozen=True, kw_only=True):
-    """One way in which a scenario is less strict than required.
+    """One way in which a build's version of a scenario is less strict than the required one, such as a raised limit.
 
     ``objective``: the objective whose time limit was raised; empty for any other change. ``limit``: the required limit in ns,
     or None if the change is not about a time. ``missed``: a run certainly exceeded that limit.
@@ -70,13 +70,16 @@ def find_environment_relaxations(required: EnvironmentDescription, actual: Envir
 
 
 def has_gentler_steps(scenario: m.Scenario, *, than: m.Scenario) -> bool:
-    """Return whether a scenario injects different or milder faults than another. Step ids are ignored."""
+    """Return whether ``scenario`` injects fewer, milder or different faults than the scenario ``than``.
+
+    Step ids are ignored.
+    """
     old, new = ([structs.replace(step, id="") for step in _fault_steps(one.steps)] for one in (than, scenario))
     return len(old) > len(new) or any(next(_compare_step(*pair), "") for pair in zip(old, new, strict=False))
 
 
 def _find_diluted_objectives(required: m.Scenario, actual: m.Scenario) -> Iterator[str]:
-    """Describe the ``stay`` objectives that became easier because faults are held for longer.
+    """Describe the objectives that limit the share of bad time and became easier because faults are held for longer.
 
     A longer fault is normally stricter, but the same bad period is a smaller share of it.
     """
@@ -100,9 +103,9 @@ def _fault_steps(steps: Iterable[m.Step]) -> Iterator[m.FaultStep]:
 
 
 def _compare_fields(old: Any, new: Any, label: str) -> Iterator[str]:
-    """Compare two objects field by field and describe each relaxation, prefixed with ``label``.
+    """Compare two versions of a part of a scenario field by field, and describe each way in which ``new`` is less strict.
 
-    Objects of different types are reported as one change.
+    Each description is prefixed with ``label``. Objects of different types are reported as one change.
     """
     if type(old) is not type(new):
         yield f"{label}: {_format_value(old)} → {_format_value(new)}"
@@ -120,13 +123,19 @@ def _pair_by_key(old: Iterable[Any], new: Iterable[Any], key: str) -> Iterator[t
 
 
 def _ignore_change(old: object, new: object) -> str:
-    """Report no relaxation, for a key that does not affect strictness or is compared elsewhere."""
+    """Return an empty string, which means that a changed scenario key does not make the scenario less strict.
+
+    This is the rule for keys that do not affect strictness or are compared elsewhere.
+    """
     del old, new
     return ""
 
 
 def _any_change(old: object, new: object) -> str:
-    """Describe any change as a relaxation, for values that cannot be ordered by strictness."""
+    """Return ``old → new`` if a scenario value changed at all, or else an empty string.
+
+    This is the rule for values that cannot be ordered by strictness, so that any change counts as less strict.
+    """
     return "" if old == new else f"{_format_value(old)} → {_format_value(new)}"
 
 
@@ -143,9 +152,9 @@ def _if_decreased(old: Any, new: Any) -> str:
 
 
 def _if_fewer_targets(old: Any, new: Any) -> str:
-    """Describe the change if a target's count or share was lowered, added or removed.
+    """Return ``old → new`` if the count or share of members that a fault targets was lowered, added or removed.
 
-    Without the key, the affected members depend on the rest of the target.
+    Otherwise return an empty string. Without the key, the affected members depend on the rest of the target.
     """
     return _if_decreased(old, new) if old is not None and new is not None else _any_change(old, new)
 
@@ -173,12 +182,15 @@ def _if_members_removed(old: Iterable[Any], new: Iterable[Any]) -> str:
 
 
 def _if_changed_to(lenient: str) -> StrictnessRule:
-    """Return a rule that reports a relaxation when a setting changes to the value ``lenient``."""
+    """Return a comparison function that flags a scenario setting as less strict when it changes to ``lenient``."""
     return lambda old, new: _any_change(old, new) if new == lenient else ""
 
 
 def _compare_items_by(key: str) -> StrictnessRule:
-    """Return a rule that matches list items by ``key`` and reports those that were removed or relaxed."""
+    """Return a function that compares two versions of a list in a scenario, matching entries by the attribute ``key``.
+
+    The function describes the entries that were removed or became less strict.
+    """
 
     def rule(old: Iterable[Any], new: Iterable[Any]) -> str:
         """Describe the list items that were removed or became less strict."""
@@ -192,12 +204,12 @@ def _compare_items_by(key: str) -> StrictnessRule:
 
 
 def _compare_nested(old: Any, new: Any) -> str:
-    """Describe the relaxations inside a nested object, or return an empty string."""
+    """Describe how the new version of a nested section of a scenario is less strict, or return an empty string."""
     return "; ".join(_compare_fields(old, new, "")) if old != new else ""
 
 
 def _compare_steps(old: tuple[m.Step, ...], new: tuple[m.Step, ...]) -> str:
-    """Describe the relaxations between two step lists, compared in order.
+    """Describe how a scenario's new list of steps is less strict than the old one, comparing them in order.
 
     An inserted step shifts what is measured after which step, so it counts as a change too.
     """
@@ -207,7 +219,7 @@ def _compare_steps(old: tuple[m.Step, ...], new: tuple[m.Step, ...]) -> str:
 
 
 def _compare_step(old: m.Step, new: m.Step) -> Iterator[str]:
-    """Describe the relaxations between two versions of one step, including its fault parameters."""
+    """Describe each way in which the new version of a scenario step is less strict, including its fault parameters."""
     yield from _compare_fields(old, new, old.id)
     if isinstance(old, m.FaultStep) and isinstance(new, m.FaultStep) and old.fault == new.fault:
         yield from (f"{old.id}, {change}" for change in _compare_fault_parameters(old.fault, old.parameters, new.parameters))
@@ -231,18 +243,19 @@ def _compare_fault_parameters(
 
 
 def _format_step_ids(steps: tuple[m.Step, ...]) -> str:
+    """Format the ids of scenario steps as a comma-separated list, or return "no steps"."""
     return ", ".join(one.id for one in steps) or "no steps"
 
 
 def _compare_parallel_branches(old: tuple[tuple[m.Step, ...], ...], new: tuple[tuple[m.Step, ...], ...]) -> str:
-    """Describe the relaxations between the branches of two parallel steps."""
+    """Describe how the new branches of a scenario's parallel step are less strict than the old ones."""
     if len(old) != len(new):
         return f"{len(old)} → {len(new)}"
     return "; ".join(change for one, other in zip(old, new, strict=True) if (change := _compare_steps(one, other)))
 
 
 def _compare_repeats(old: m.Repeats, new: m.Repeats) -> str:
-    """Describe the change if the repeat plan tolerates more failures or needs fewer passes."""
+    """Describe the change if a scenario's new ``repeats`` setting tolerates more failed runs or needs fewer passes."""
     passes = [one.up_to - one.fail_at + 1 for one in (old, new)]
     easier = new.fail_at > old.fail_at or passes[1] < passes[0]
     return f"fails at {old.fail_at} of {old.up_to} → at {new.fail_at} of {new.up_to}" if easier else ""

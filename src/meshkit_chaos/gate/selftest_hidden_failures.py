@@ -39,7 +39,10 @@ scenarios:
 def generate_evasions(
     requirement: Requirement, policy: Policy, world: SyntheticHistory, scenario: str, *, now: int
 ) -> Iterator[tuple[str, SyntheticHistory]]:
-    """Yield a description and a synthetic history for each way to hide a failure, none of which may open the gate."""
+    """Yield synthetic histories in which a failure is hidden, for example by a retry, by pruning or by relabelling.
+
+    Each comes with a description. The gate's self-test checks that none of them opens the gate.
+    """
     passed = next(one for one in world.current if one.scenario == scenario)
     failed = with_verdict(structs.replace(passed, invocation="planted-earlier", at=passed.at - SECOND), "fail")
     yield "failed first, then passed on a retry", _with_earlier_results(world, failed)
@@ -86,18 +89,21 @@ def _as_invalidated(result: PastScenario) -> PastScenario:
 
 
 def _with_spread_offsets(result: PastScenario) -> PastScenario:
-    """Return the result with its runs' injection offsets spread over a window."""
+    """Return a synthetic result whose runs injected their faults at different times, one second apart."""
     runs = (structs.replace(run, moment=run.number * SECOND, spread=len(result.runs) * SECOND) for run in result.runs)
     return structs.replace(result, runs=tuple(runs))
 
 
 def _with_declared_binary(result: PastScenario) -> PastScenario:
-    """Return the result with the same synthetic executable deployed in each run."""
+    """Return a copy of a self-test result in which every run deployed the same made-up binary."""
     return structs.replace(result, runs=tuple(structs.replace(run, executables=(_BINARY,)) for run in result.runs))
 
 
 def _with_relabelled_failure(policy: Policy, world: SyntheticHistory, passed: PastScenario) -> SyntheticHistory:
-    """Return a history in which the scenario failed and lost the labels that it has on the protected branch."""
+    """Return a synthetic history in which the build failed a scenario and removed its tags, modules and severity.
+
+    The protected branch still has those labels, so the gate must still require the scenario.
+    """
     bare = structs.replace(with_verdict(passed, "fail"), tags=(), modules=(), severity="low")
     current = tuple(bare if one.scenario == passed.scenario else one for one in world.current)
     branch = (*policy.trunks, "main")[0]
@@ -120,7 +126,7 @@ def decide_with_raised_limit(policy: Policy, world: SyntheticHistory, scenario: 
 
 
 def _scenario_with_limit(within: bytes) -> Scenario:
-    """Load the synthetic scenario with ``within`` as its time limit."""
+    """Load the made-up scenario of the gate's self-test, with ``within`` as its recovery time limit."""
     value = load_scenarios(_SCENARIO_YAML.replace(b"within: 5s", b"within: " + within), path="planted").value
     assert value is not None, "the planted scenario is one"
     return value.scenarios[0]

@@ -78,7 +78,7 @@ def _nightly_invocations(policy: Policy, now: int) -> Iterator[PastInvocation]:
 
 
 def _make_invocation(name: str, at: int, *, subject: dict[str, str], results: tuple[PastScenario, ...] = ()) -> PastInvocation:
-    """Build a synthetic passing invocation that announces the scenarios of ``results``."""
+    """Build a made-up passing invocation for the gate's self-test, which lists the scenarios of ``results`` as planned."""
     return PastInvocation(
         invocation=name,
         at=at,
@@ -93,7 +93,10 @@ def _make_invocation(name: str, at: int, *, subject: dict[str, str], results: tu
 
 
 def _passing_results(policy: Policy, *, at: int) -> Iterator[PastScenario]:
-    """Yield one passing result per scenario that a requirement names or selects, shared between requirements."""
+    """Yield one made-up passing result for each scenario that a gate policy's requirements select, for its self-test.
+
+    A scenario that several requirements select gets one result that satisfies all of them.
+    """
     made: dict[str, PastScenario] = {}
     for requirement in policy.requirements:
         for name in _scenario_ids_for(requirement):
@@ -113,7 +116,10 @@ def _passing_results(policy: Policy, *, at: int) -> Iterator[PastScenario]:
 
 
 def _scenario_ids_for(requirement: Requirement) -> tuple[str, ...]:
-    """Return the ids that a requirement names, and enough invented matching ids to reach its minimum count."""
+    """Return scenario ids that satisfy a gate requirement, for the self-test.
+
+    They are the ids that it names, and enough invented matching ids to reach its minimum count.
+    """
     wanted = dict.fromkeys(explicit_scenarios(requirement))
     globs = [pattern for pattern in requirement.scenarios if pattern not in wanted] or ["*"]
     more = max(requirement.at_least - len(wanted), 0 if wanted else 1)

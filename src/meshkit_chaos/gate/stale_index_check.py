@@ -21,9 +21,10 @@ _REBUILD_HINT: Final = "run `meshkit-chaos history rebuild` to update it"
 
 
 class UnindexedFiles(Struct, frozen=True, kw_only=True):
-    """The names of the stored bundles and marks that the index lacks.
+    """The files in the history's artifact store that its index database does not list yet.
 
-    ``unlisted``: the error message if the store could not be listed. ``away``: the store was unreachable.
+    ``bundles`` are evidence archives, and ``marks`` are the records that mark a run as invalid or valid again. ``unlisted``:
+    the error message if the store could not be listed. ``away``: the store was unreachable.
     """
 
     bundles: list[str] = []
@@ -33,7 +34,7 @@ class UnindexedFiles(Struct, frozen=True, kw_only=True):
 
 
 def find_unindexed_files(index: IndexReader, store: Store) -> UnindexedFiles:
-    """List the stored files that the index lacks.
+    """List the evidence archives and run invalidation records in the history's store that its index database lacks.
 
     Call this before deciding, so that anything that is indexed in between is either in the decision or in this list.
     """
@@ -46,9 +47,9 @@ def find_unindexed_files(index: IndexReader, store: Store) -> UnindexedFiles:
 def apply_unindexed_files(
     missing: UnindexedFiles, decision: Decision, policy: Policy, subject: Subject, store: Store
 ) -> Decision:
-    """Close the gate if unindexed files may count against the build, and otherwise add a note.
+    """Close the gate if stored results that the history's index lacks may count against the build.
 
-    Other unindexed files are normal, because imports run all the time.
+    Otherwise the decision only gets a remark, because imports run all the time and unindexed files are normal.
     """
     if missing.away and decision.open:
         return _close_decision(decision, f"the evidence store is unreachable, so try again later: {missing.unlisted}")
@@ -69,16 +70,20 @@ def apply_unindexed_files(
 
 
 def _close_decision(decision: Decision, sentence: str) -> Decision:
-    """Return the decision closed for lack of evidence, with ``sentence`` as its summary."""
+    """Return a gate decision changed to closed for lack of evidence, with ``sentence`` as its summary."""
     return structs.replace(decision, open=False, exit_code=UNPROVEN, sentence=sentence)
 
 
 def _add_note(decision: Decision, note: str) -> Decision:
+    """Return the gate decision with one more remark for its report."""
     return structs.replace(decision, notes=(*decision.notes, note))
 
 
 def _describe_blocking_files(missing: UnindexedFiles, policy: Policy, subject: Subject, store: Store) -> str:
-    """Describe the first unindexed file that may count against the build, or return an empty string."""
+    """Describe the first stored file that the history's index lacks and that may count against the build.
+
+    Returns an empty string if there is none.
+    """
     if missing.marks:
         return f"the invalidation record of a run ({missing.marks[0]})"
     if len(missing.bundles) > MAX_UNINDEXED_BUNDLES:
@@ -87,7 +92,10 @@ def _describe_blocking_files(missing: UnindexedFiles, policy: Policy, subject: S
 
 
 def _describe_blocking_bundle(name: str, policy: Policy, subject: Subject, store: Store) -> str:
-    """Describe a result in an unindexed bundle that may count against the build, or return an empty string."""
+    """Describe a result that may count against the build, in an evidence archive that the history has not indexed.
+
+    Returns an empty string if the archive has no such result.
+    """
     from meshkit_chaos.history.history_store import read_bundle  # noqa: PLC0415  # rarely needed, slow to import
 
     try:

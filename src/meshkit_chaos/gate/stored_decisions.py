@@ -76,7 +76,7 @@ def used_overrides(decisions: Iterable[Decision]) -> tuple[Override, ...]:
 
 
 def merge_stored_decisions(entries: Sequence[LogEntry], decisions: Iterable[Decision]) -> tuple[LogEntry, ...]:
-    """Return a log's entries together with the stored decisions that it lacks, oldest first.
+    """Return the gate log's entries together with the decisions from the history that the log lacks, oldest first.
 
     The added entries have no hash.
     """
@@ -90,9 +90,10 @@ def merge_stored_decisions(entries: Sequence[LogEntry], decisions: Iterable[Deci
 
 
 def stored_overrides(store: Store) -> tuple[tuple[OverridesSnapshot, ...], dict[str, str]]:
-    """Return the overrides that stored decisions used, as snapshots for counting renewals, and the revoked ones.
+    """Return the overrides that the gate decisions stored in the history used, and those that they saw revoked.
 
-    Raises ChaosError.
+    The used ones serve to count renewals. The revoked ones map an override's digest to who revoked it and why. Raises
+    ChaosError.
     """
     decisions = list(_read_override_decisions(store))
     return tuple(snapshot_overrides(Overrides(entries=(entry,))) for entry in used_overrides(decisions)), find_revocations(

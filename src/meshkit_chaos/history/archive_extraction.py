@@ -16,9 +16,9 @@ from meshkit_chaos.history.index_writes import bundle_of
 
 @contextlib.contextmanager
 def open_stored_results(database: Database, store: FileStore, invocation: str) -> Iterator[Results | None]:
-    """Unpack an invocation's bundle into a temporary directory and yield its results, or None if it is unknown.
+    """Unpack an invocation's evidence archive into a temporary directory, and yield its results or None if unknown.
 
-    Raises HistoryProblem if the bundle is missing or was altered.
+    Raises HistoryProblem if the archive is missing or was altered.
     """
     with database.reading() as connection:
         name = bundle_of(connection, invocation)

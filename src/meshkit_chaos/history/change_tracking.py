@@ -19,7 +19,7 @@ from meshkit_chaos.history.index_tables import changes
 
 
 class ChangeCursor(Struct, frozen=True, kw_only=True):
-    """A position in the database's change log.
+    """A position in the history database's change log, from which later changes can be queried.
 
     ``seen``: what a transaction could see, as a change number or a PostgreSQL snapshot. ``watch``: the generation of the
     connection, within which the database is certainly the same. ``form``: a fingerprint of the tables and their triggers; empty
@@ -60,7 +60,7 @@ def _schema_fingerprint(connection: Connection) -> str:
 
 
 def _current_position(connection: Connection) -> str:
-    """Return the last change number in SQLite, or the current snapshot in PostgreSQL."""
+    """Return the current position in the change log: the last change number in SQLite, or a snapshot in PostgreSQL."""
     return str(connection.exec_driver_sql(_POSITION_QUERIES[connection.dialect.name]).scalar_one())
 
 

@@ -21,7 +21,7 @@ _LAST_USED_KEY: Final = "meshkit_chaos_used"
 
 
 def replace_dead_connections(engine: Engine, clock: Clock) -> None:
-    """Make the engine's pool reconnect instead of handing out a dead connection."""
+    """Make a SQLAlchemy engine's connection pool reconnect instead of handing out a dead PostgreSQL connection."""
 
     @event.listens_for(engine, "connect")
     @event.listens_for(engine, "checkin")

@@ -14,9 +14,10 @@ _ROUTES: Final = "chaos-notify.yaml"
 
 
 def detect_project(routes_project: str | None = None) -> Project:
-    """Return the project that its environment variable names, or else the one of the routes file and git remote.
+    """Return the project whose part of a shared run history the current command uses.
 
-    ``routes_project`` is the name in the routes file, if the caller has already read it. The remote is ``origin``.
+    An environment variable can name it. Otherwise it is identified by ``project`` in chaos-notify.yaml and by the git remote
+    ``origin``. ``routes_project`` is the name in that file, if the caller has already read it.
     """
     if name := os.environ.get(PROJECT_VARIABLE, "").strip():
         return Project(name=name)
@@ -32,7 +33,7 @@ def origin_repository(folder: Path) -> str:
 
 
 def _read_project_name(file: Path) -> str:
-    """Return ``project`` from a routes file, or an empty string.
+    """Return the ``project`` key of a notification routing file (chaos-notify.yaml), or an empty string.
 
     Only this key is read, so that a mistake elsewhere in the file does not change the project.
     """

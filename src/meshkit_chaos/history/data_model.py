@@ -100,7 +100,7 @@ class RunContext(Struct, frozen=True, kw_only=True, omit_defaults=True):
         return dict(pairwise(self.options)).get("--env", "").removeprefix("./")
 
     def without_var_values(self) -> RunContext:
-        """Return the context with each ``--var`` value replaced by a placeholder, for use with another build.
+        """Return these command-line options with each ``--var`` value replaced by a placeholder, for use with another build.
 
         A variable may name the binary under test, so the user must fill in its value.
         """
@@ -109,18 +109,18 @@ class RunContext(Struct, frozen=True, kw_only=True, omit_defaults=True):
         return structs.replace(self, options=tuple(options))
 
     def without_environment(self) -> RunContext:
-        """Return the context without its ``--env`` option."""
+        """Return these ``run`` command-line options without ``--env``."""
         pairs = zip(("", *self.options), self.options, strict=False)
         return structs.replace(self, options=tuple(word for before, word in pairs if "--env" not in (before, word)))
 
     def with_paths(self, moved: dict[str, str]) -> RunContext:
-        """Return the context with its environment file paths replaced according to ``moved``."""
+        """Return these ``run`` command-line options with environment file paths replaced by their new paths in ``moved``."""
         pairs = zip(("", *self.options), self.options, strict=False)
         options = tuple(moved.get(word.removeprefix("./"), word) if before == "--env" else word for before, word in pairs)
         return structs.replace(self, options=options, built_from=moved.get(self.built_from, self.built_from))
 
     def with_file(self, file: str) -> RunContext:
-        """Return the context with another scenario file. ``--file`` always comes first."""
+        """Return these ``run`` command-line options with another scenario file. ``--file`` always comes first."""
         rest = self.options[2:] if self.options[:1] == ("--file",) else self.options
         return structs.replace(self, options=rest if file == DEFAULT_FILE else ("--file", file, *rest))
 
@@ -173,7 +173,7 @@ class PastScenario(Struct, frozen=True, kw_only=True):
 
 
 class PastInvocation(Struct, frozen=True, kw_only=True):
-    """One stored ``meshkit-chaos run`` command: its time, its build, its verdict and the scenarios that it announced."""
+    """One stored ``meshkit-chaos run`` command: its time, its build, its verdict and the scenarios it planned to run."""
 
     invocation: str
     at: int
@@ -187,7 +187,7 @@ class PastInvocation(Struct, frozen=True, kw_only=True):
 
 
 class ResultOutline(Struct, frozen=True, kw_only=True):
-    """The few fields of a result that the retention rules need."""
+    """The few fields of a scenario result that are needed to decide whether the history may prune it."""
 
     invocation: str
     scenario: str
@@ -275,7 +275,7 @@ class HistoryReader(Protocol):
     """The read-only interface for querying a history's results and invocations."""
 
     def results(self, query: ResultQuery) -> tuple[PastScenario, ...]:
-        """Return the results that match a query, newest first, with their runs and objectives."""
+        """Return the scenario results that match a query, newest first, with their runs and objectives."""
         ...
 
     def known(self) -> tuple[PastScenario, ...]:
@@ -303,7 +303,10 @@ class OverviewReader(HistoryReader, Protocol):
         ...
 
     def cells(self, invocations: Sequence[str]) -> tuple[ResultCell, ...]:
-        """Return a table cell for every result of these invocations, in no particular order."""
+        """Return a short summary, for a cell of an overview table, of every scenario result of these invocations.
+
+        The order is unspecified.
+        """
         ...
 
     def executables(self, invocations: Sequence[str]) -> tuple[DeployedExecutable, ...]:
@@ -311,7 +314,7 @@ class OverviewReader(HistoryReader, Protocol):
         ...
 
     def results_without_runs(self, invocation: str) -> tuple[PastScenario, ...]:
-        """Return an invocation's results without their runs, in announced order. Empty for an unknown invocation."""
+        """Return an invocation's scenario results in planned order, without their runs. Empty for an unknown invocation."""
         ...
 
     def invocation(self, name: str) -> InvocationResults | None:

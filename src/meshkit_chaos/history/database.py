@@ -81,7 +81,10 @@ class Database:
 
     @property
     def generation(self) -> int:
-        """A counter that changes when ``change_token`` reconnects, after which the database may be a different one."""
+        """A counter that grows whenever the connection that polls for changes is reopened.
+
+        After that, the database may be a different one.
+        """
         return self._watch_count
 
     def make_read_only(self) -> None:
@@ -112,7 +115,7 @@ class Database:
             yield connection
 
     def state(self) -> str:
-        """Return a token that stays the same only while the data is unchanged.
+        """Return a change token: a string that stays the same only while the data in the database is unchanged.
 
         Anything that is read after this call is at least as new as the token. SQLite counts the changes of other connections,
         so a dedicated connection is used. PostgreSQL reports the visible transactions of all its databases, so the token may
@@ -143,10 +146,10 @@ class Database:
             self._file = file
 
     def _query_change_token(self) -> str:
-        """Query the change token on the dedicated connection.
+        """Query a token that changes whenever the database's data does, on a connection that is kept for this purpose.
 
         Each query has its own transaction, because a longer one would always see the same state. SQLite's counter restarts for
-        each connection, so the token includes the generation.
+        each connection, so the token includes the number of the connection.
         """
         if self._watch is None:
             options = {} if self.is_sqlite else {"isolation_level": "AUTOCOMMIT"}
@@ -192,9 +195,10 @@ def open_sqlite(path: Path) -> Database:
 
 
 def open_postgres(url: str, *, retry: Retry = NO_RETRY, area: str = "") -> Database:
-    """Open a PostgreSQL history database, or the schema of the project ``area`` in it.
+    """Open a PostgreSQL history database.
 
-    Raises HistoryProblem, also if the driver is not installed.
+    ``area`` names one project's part of a shared history, which has its own schema. Raises HistoryProblem, also if the driver
+    is not installed.
     """
     try:
         import psycopg  # noqa: F401, PLC0415  # for a clear error message
@@ -222,7 +226,7 @@ def open_postgres(url: str, *, retry: Retry = NO_RETRY, area: str = "") -> Datab
 
 
 def _ensure_project_schema(database: Database, area: str) -> str:
-    """Return the name of the PostgreSQL schema for a project's area, creating the schema if it is missing."""
+    """Return the PostgreSQL schema that holds one project's part (``area``) of a shared history, creating it if needed."""
     with database.reading(snapshot=False) as connection:
         current = str(connection.exec_driver_sql("SELECT current_schema()").scalar())
         schema = re.sub(r"[^a-z0-9_]", "_", f"{'chaos' if current == 'public' else current.lower()[:20]}_{area}")
@@ -239,6 +243,7 @@ def _ensure_project_schema(database: Database, area: str) -> str:
 
 
 def _open_and_migrate(engine: Engine, *, name: str, retry: Retry = NO_RETRY) -> Database:
+    """Open a history database on a SQLAlchemy engine and upgrade it to the newest schema. Raises HistoryProblem."""
     database = Database(engine, name=name, retry=retry)
     try:
         retry(_migrate, database)
@@ -256,10 +261,12 @@ def _prepare_sqlite(connection: Any, _: object) -> None:
 
 
 def _set_sqlite_read_only(connection: Any, _: object) -> None:
+    """Make a new SQLite connection read-only."""
     connection.execute("PRAGMA query_only = ON").close()
 
 
 def _set_postgres_read_only(connection: Any, _: object) -> None:
+    """Make a new PostgreSQL connection read-only."""
     connection.read_only = True
 
 
@@ -293,6 +300,7 @@ def _migration_transaction(database: Database) -> Iterator[Connection]:
 
 
 def _schema_version(connection: Connection) -> str | None:
+    """Return the database's Alembic schema version, or None if it has none yet."""
     if not connection.exec_driver_sql(_HAS_VERSION[connection.dialect.name]).scalar():
         return None
     return connection.exec_driver_sql("SELECT version_num FROM alembic_version").scalar()

@@ -54,9 +54,9 @@ class Leases:
 
     @_with_retry
     def take(self, name: str, *, holder: str, lasting: Duration, recovers: bool = False) -> Lease | None:
-        """Acquire a lease, or return None if it is held (see ``find``).
+        """Acquire the lease (a time-limited lock) on a shared environment, or return None if it is held.
 
-        With ``recovers``, the lease of a dirty environment can be acquired too.
+        With ``recovers``, the lease can also be acquired if the environment is marked as dirty (not restored after a run).
         """
         with self._database.writing() as connection:
             index_writes.lock(connection, f"lease {name}")
@@ -95,7 +95,10 @@ class Leases:
 
     @_with_retry
     def mark(self, name: str, *, token: int, why: str) -> bool:
-        """Mark a lease's environment as dirty instead of releasing it, and return whether the lease was still held."""
+        """Mark a leased environment as dirty (not restored after a run) instead of releasing its lease.
+
+        Returns whether the lease was still held with this fencing ``token``.
+        """
         with self._database.writing() as connection:
             index_writes.lock(connection, f"lease {name}")
             now = database_ns(connection)

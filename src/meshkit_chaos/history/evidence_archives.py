@@ -34,7 +34,7 @@ _CHUNK: Final = 2**20
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class BundleName:
-    """The parts of a bundle's file name: the invocation id and the digest."""
+    """The parsed file name of an invocation's evidence archive: the invocation id and the content digest."""
 
     name: str
     invocation: str
@@ -50,7 +50,7 @@ class BundleName:
 
 
 def parse_bundle_name(name: str) -> BundleName | None:
-    """Parse a bundle's file name, or return None if it is not one."""
+    """Parse the file name of an invocation's evidence archive, or return None if it is not such a name."""
     found = _NAME.fullmatch(name)
     return BundleName(name=name, invocation=found[1], digest=found[2]) if found else None
 
@@ -61,7 +61,10 @@ def is_ulid(text: str) -> bool:
 
 
 def collect_evidence(out: Path) -> dict[str, bytes]:
-    """Read the evidence files in a results directory, without following links. Raises HistoryProblem."""
+    """Read the files that verdicts are computed from (log, run journals, samples) in a results directory, by name.
+
+    Links are not followed. Raises HistoryProblem.
+    """
     evidence: dict[str, bytes] = {}
     total = 0
     for name, path in _regular_files(out):
@@ -90,7 +93,7 @@ def _regular_files(folder: Path, prefix: str = "") -> Iterator[tuple[str, Path]]
 
 
 def pack_bundle(evidence: Evidence, *, invocation: str, wall_ns: int) -> tuple[str, bytes]:
-    """Pack an invocation's evidence, and return the bundle's name and bytes."""
+    """Pack an invocation's log, journals and samples into a ``.tar.gz`` archive, and return its file name and bytes."""
     tar = build_tar(evidence)
     year, month = format_iso(wall_ns)[:7].split("-")
     text = sum(len(data) for name, data in evidence.items() if name.endswith(".jsonl"))
@@ -100,7 +103,10 @@ def pack_bundle(evidence: Evidence, *, invocation: str, wall_ns: int) -> tuple[s
 
 
 def unpack_bundle(name: str, data: bytes) -> dict[str, bytes]:
-    """Return the evidence files in a bundle. Raises HistoryProblem if the content does not exactly match the name."""
+    """Unpack an invocation's evidence archive, and return its files by name.
+
+    Raises HistoryProblem if the content does not exactly match the digest in the archive's name.
+    """
     parsed = parse_bundle_name(name)
     if parsed is None:
         raise HistoryProblem(
@@ -168,7 +174,10 @@ def read_tar_files(name: str, tar: bytes, *, is_allowed: Callable[[str], bool] =
 
 
 def _check_size_limits(size: int, files: int, label: str) -> None:
-    """Raise HistoryProblem if the evidence has too many bytes or files."""
+    """Raise HistoryProblem if an invocation's evidence files exceed the limit on total size or on number.
+
+    ``label`` names the archive or directory in the message.
+    """
     if size > MAX_EVIDENCE_BYTES or files > MAX_FILES:
         raise HistoryProblem(
             f"{label} contains more than {MAX_EVIDENCE_BYTES} bytes or {MAX_FILES} files of evidence", hint=_HINT

@@ -20,12 +20,18 @@ Evidence = Mapping[str, bytes]
 
 
 def is_evidence(name: str) -> bool:
-    """Return whether a path in a results directory is an evidence file. No other path is ever read from a bundle."""
+    """Return whether a path in a results directory is an invocation log, a run journal or a block of samples.
+
+    No other path is ever read from an evidence archive.
+    """
     return _NAME.fullmatch(name) is not None
 
 
 def is_continuation(earlier: Evidence, later: Evidence) -> bool:
-    """Return whether ``later`` contains all the evidence of ``earlier``, possibly with a longer log and journals."""
+    """Return whether ``later`` is the same invocation's files as ``earlier``, with data only appended or added.
+
+    The log and the journals may be longer, and other files must be equal.
+    """
     return all(name in later and _is_file_continuation(name, data, later[name]) for name, data in earlier.items())
 
 

@@ -62,7 +62,7 @@ def is_safe_name(name: str) -> bool:
 
 
 def blob_name(data: bytes) -> str:
-    """Return the content-addressed file name for a document, from its SHA-256."""
+    """Return the name under which a file with this content is stored: ``sha256/`` followed by its digest."""
     hexed = digest(data)
     return f"sha256/{hexed[:2]}/{hexed[2:]}"
 
@@ -75,9 +75,11 @@ class FolderStore:
 
     @property
     def where(self) -> str:
+        """The path of the store's directory, for messages."""
         return str(self._folder)
 
     def names(self, below: str = "") -> frozenset[str]:
+        """Return the names of the stored files, or only of those in the subdirectory ``below``."""
         return frozenset(filter(is_safe_name, self._walk_files(f"{below}/" if below else "")))
 
     def _walk_files(self, prefix: str) -> Iterator[str]:
@@ -95,6 +97,7 @@ class FolderStore:
             raise self._io_problem("read", error, prefix) from error
 
     def read(self, name: str) -> bytes:
+        """Return a stored file's bytes. Raises HistoryProblem if it is missing, too large or not a regular file."""
         try:
             descriptor = os.open(self._safe_path(name), os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK)
             with os.fdopen(descriptor, "rb") as file:
@@ -110,6 +113,7 @@ class FolderStore:
         return data
 
     def add(self, files: Mapping[str, bytes]) -> int:
+        """Write the files that do not exist yet and sync them to disk, and return how many were written."""
         added = sum(self._add(name, data) for name, data in sorted(files.items()))
         # Sync last, so that one disk write serves all directories, including those of an interrupted attempt.
         for folder in {name.rpartition("/")[0] for name in files} if added else ():

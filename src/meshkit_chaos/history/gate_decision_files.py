@@ -24,7 +24,7 @@ def decided_at(name: str) -> int | None:
 
 
 def decision_name(data: bytes, *, at: int, override: bool) -> str:
-    """Return the file name for an encoded decision, from its time in ns, its use of overrides and its digest."""
+    """Return the file name for an encoded gate decision, from its time ``at`` in ns, its use of overrides and its digest."""
     year, month = format_iso(at)[:7].split("-")
     return f"{FOLDER}/{year}/{month}/{at // 10**6:015d}-{'override' if override else 'plain'}-{digest(data)[:16]}.json"
 
@@ -35,7 +35,7 @@ def decision_names(store: Store) -> list[str]:
 
 
 def used_override(name: str) -> bool:
-    """Return whether a decision's file name shows that it involved an override."""
+    """Return whether the file name of a stored gate decision shows that the decision involved an override."""
     return "-override-" in name
 
 

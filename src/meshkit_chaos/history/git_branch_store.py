@@ -69,6 +69,7 @@ class GitBranchStore:
         return frozenset(self._blobs_by_name())
 
     def read(self, name: str) -> bytes:
+        """Return the bytes of a file in the git branch. Raises HistoryProblem if it is missing or too large."""
         blob = self._blobs_by_name().get(name)
         if blob is None:
             raise HistoryProblem(f"{self.where} contains no {name[:200]}")

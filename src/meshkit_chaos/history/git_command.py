@@ -57,7 +57,10 @@ class BareRepository:
             raise HistoryProblem(str(error), hint="install it, or use a directory or s3:// instead") from error
 
     def problem(self, action: str, message: str) -> HistoryProblem:
-        """Build a HistoryProblem from git's message, and add why the checkout's authentication was unreadable, if it was."""
+        """Build the HistoryProblem for a failed git command. ``action`` completes the message "cannot be …".
+
+        If the checkout's authentication settings could not be read, the message includes why.
+        """
         usual = "check the URL, the job's permissions (contents: write), and that the branch is not protected"
         more = f"; and in this checkout: {self._unread}" if self._unread else ""
         return HistoryProblem(

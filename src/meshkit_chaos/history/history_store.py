@@ -42,7 +42,7 @@ TransactionHook = Callable[[Connection, PastInvocation, tuple[PastScenario, ...]
 
 
 def no_documents(results: Results) -> Mapping[str, bytes]:
-    """Render no documents, so that an import stores only the evidence."""
+    """Return no files. This is the default report renderer, with which an import stores only the raw evidence."""
     del results
     return {}
 
@@ -53,9 +53,10 @@ def no_transaction_hook(*_: object) -> None:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ImportOutcome:
-    """The outcome of importing one invocation.
+    """The outcome of importing one invocation's results into the run history.
 
     Status ``older``: the history has a more complete copy. Status ``pruned``: it was pruned, and is not imported again.
+    ``bundle`` is the file name of its evidence archive.
     """
 
     invocation: str
@@ -65,7 +66,7 @@ class ImportOutcome:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class EvaluatedBundle:
-    """One state of an invocation: its evidence as a bundle, and the results and documents derived from it."""
+    """An invocation's evidence archive (its name, bytes and files), with the results and reports computed from it."""
 
     bundle: str
     data: bytes
@@ -76,9 +77,10 @@ class EvaluatedBundle:
 
 
 class History(IndexReader):
-    """An open history, made of an index database and a file store. Use it as a context manager, or close it.
+    """An open run history, made of an index database and a file store. Use it as a context manager, or close it.
 
-    ``key_area``: the project's area here or in its remote, which keeps its notification keys apart from other projects'.
+    ``key_area``: the name of this project's part of a shared history or of its remote. It keeps the project's notification keys
+    apart from those of other projects.
     """
 
     def __init__(self, database: Database, store: Store, clock: Clock, *, key_area: str = MAIN_AREA) -> None:
@@ -116,18 +118,21 @@ class History(IndexReader):
         return added
 
     def add_logs(self, name: str, data: bytes) -> None:
-        """Store a log archive that was pulled with its bundle. Raises HistoryProblem if it was altered."""
+        """Store an archive of member logs that was pulled from a remote. Raises HistoryProblem if it was altered."""
         unpack_logs(name, data)
         self.store.add({name: data})
 
     def add_bundle(self, name: str, data: bytes, *, documents: DocumentRenderer = no_documents) -> ImportOutcome:
-        """Import a bundle from a remote. No notifications are queued, because the first import has done that."""
+        """Import an invocation's evidence archive that was pulled from a remote history.
+
+        No notifications are queued, because the first import has done that.
+        """
         return self.database.retry(
             self._import_bundle, read_bundle(name, data, documents), manual=False, hook=no_transaction_hook
         )
 
     def _import_bundle(self, state: EvaluatedBundle, *, manual: bool, hook: TransactionHook) -> ImportOutcome:
-        """Store an evaluated bundle, and index it if it is new or has grown.
+        """Store an invocation's evidence archive, and index its results if it is new or has grown.
 
         Only a ``manual`` import brings back a pruned invocation.
         """
@@ -150,9 +155,9 @@ class History(IndexReader):
         return ImportOutcome(invocation=state.invocation.invocation, status=status, bundle=state.bundle)
 
     def _classify_import(self, connection: Connection, state: EvaluatedBundle, *, manual: bool) -> ImportStatus:
-        """Determine whether a bundle is new, known, pruned, or a later or earlier state of an indexed invocation.
+        """Determine whether an evidence archive is new, known, pruned, or a later or earlier copy of an indexed invocation.
 
-        Raises HistoryProblem if it contradicts the indexed bundle.
+        Raises HistoryProblem if it contradicts the indexed archive.
         """
         name = state.invocation.invocation
         known = index_writes.bundle_of(connection, name)
@@ -191,16 +196,20 @@ class History(IndexReader):
         return mark
 
     def add_mark(self, name: str, data: bytes) -> bool:
-        """Import a mark file, and return whether it is new. Raises HistoryProblem if it was altered."""
+        """Import a file that marks a run as invalid or as valid again, and return whether it is new.
+
+        Raises HistoryProblem if it was altered.
+        """
         mark = read_mark(name, data)
         self.store.add({name: data})
         with self.database.writing() as connection:
             return index_writes.put_mark(connection, mark)
 
     def add_deliveries(self, files: Mapping[str, bytes]) -> None:
-        """Import delivery records in one transaction, because a partial import would cause duplicate notifications.
+        """Import the records of which notifications were sent or are pending.
 
-        Raises HistoryProblem if a record was altered.
+        This uses one transaction, because a partial import would cause duplicate notifications. Raises HistoryProblem if a
+        record was altered.
         """
         latest = latest_by_key(read_delivery(name, data) for name, data in files.items())
         with self.database.writing() as connection:
@@ -210,7 +219,10 @@ class History(IndexReader):
         self.store.add(files)
 
     def write_deliveries(self, keys: Collection[str] | None = None) -> frozenset[str]:
-        """Write the index's delivery records, for these keys or for all, to the file store, and return their file names."""
+        """Export the delivery state of notifications from the index to the file store, and return the file names.
+
+        Only the notifications with these ``keys`` are exported, or all if ``keys`` is None.
+        """
         files = dict(map(encode_delivery, self.deliveries() if keys is None else self.database.retry(self.deliveries_of, keys)))
         stored = self.store.names() if files and keys is None else frozenset()
         self.store.add({name: data for name, data in files.items() if name not in stored})
@@ -218,7 +230,10 @@ class History(IndexReader):
 
 
 def evaluate_evidence(evidence: Evidence, documents: DocumentRenderer = no_documents) -> EvaluatedBundle:
-    """Evaluate an invocation's evidence and pack it as a bundle. Raises JournalDamaged or HistoryProblem."""
+    """Compute an invocation's results from its log, journals and samples, and pack those files into an archive.
+
+    Raises JournalDamaged or HistoryProblem.
+    """
     from meshkit_chaos.campaign.result_loader import read_results, require_fault_plugins  # noqa: PLC0415  # readers need no evaluator
     from meshkit_chaos.history.result_conversion import to_history_values  # noqa: PLC0415  # as above
 
@@ -237,7 +252,10 @@ def evaluate_evidence(evidence: Evidence, documents: DocumentRenderer = no_docum
 
 
 def read_bundle(name: str, data: bytes, documents: DocumentRenderer = no_documents) -> EvaluatedBundle:
-    """Unpack and evaluate a bundle, and check that it matches its name. Raises JournalDamaged or HistoryProblem."""
+    """Unpack an invocation's evidence archive and compute its results, checking that it matches its file name.
+
+    Raises JournalDamaged or HistoryProblem.
+    """
     evidence = unpack_bundle(name, data)
     if INVOCATION_LOG not in evidence:
         raise HistoryProblem(
@@ -251,7 +269,7 @@ def read_bundle(name: str, data: bytes, documents: DocumentRenderer = no_documen
 
 
 def index_bundle(connection: Connection, state: EvaluatedBundle) -> None:
-    """Write the invocation, results and document list of an evaluated bundle into the index."""
+    """Write the invocation, results and list of report files of an evaluated evidence archive into the index database."""
     documents = {name: (digest(data), len(data)) for name, data in state.documents.items()}
     index_writes.put_invocation(connection, state.invocation, state.scenarios, bundle=state.bundle, documents=documents)
 

@@ -45,7 +45,7 @@ class MemoryHistory:
         self._keep(scenarios)
 
     def _keep(self, scenarios: Iterable[PastScenario]) -> None:
-        """Store results, and insert them into the sorted indexes by subject label and scenario."""
+        """Store scenario results, and insert them into the sorted indexes by build label and scenario."""
         new = {(result.invocation, result.scenario): result for result in scenarios}
         if any(key in self._scenarios for key in new):  # rare: rebuild all indexes
             new, self._scenarios, self._lines = self._scenarios | new, {}, {}
@@ -65,10 +65,12 @@ class MemoryHistory:
         return tuple(one[-1] for one in sorted(found, reverse=True))
 
     def known(self) -> tuple[PastScenario, ...]:
+        """Return the newest result of every scenario, without its runs."""
         newest = self.results(ResultQuery(newest=1, invalidated=True))
         return tuple(structs.replace(one, runs=()) for one in sorted(newest, key=lambda one: one.scenario))
 
     def invocations(self, *, since: int | None = None, before: int | None = None) -> tuple[PastInvocation, ...]:
+        """Return the invocations that started in a time range, newest first."""
         found = [
             one
             for one in self._invocations.values()
@@ -77,19 +79,23 @@ class MemoryHistory:
         return tuple(sorted(found, key=lambda one: (one.at, one.invocation), reverse=True))
 
     def pruned_failures(self) -> tuple[PastScenario, ...]:
+        """Return the failed results whose evidence was pruned from the history, newest first."""
         return newest_of_each(self._pruned, None)
 
     def newest(self, count: int, *, before: int | None = None) -> tuple[PastInvocation, ...]:
+        """Return at most ``count`` invocations that started before the time ``before``, newest first."""
         return self.invocations(before=before)[:count]
 
     def invocation_times(self) -> tuple[int, ...]:
         return tuple(one.at for one in self.invocations())
 
     def cells(self, invocations: Sequence[str]) -> tuple[ResultCell, ...]:
+        """Return a short summary, for a cell of an overview table, of every scenario result of these invocations."""
         wanted = frozenset(invocations)
         return tuple(summarise_as_cell(one) for one in self._scenarios.values() if one.invocation in wanted)
 
     def executables(self, invocations: Sequence[str]) -> tuple[DeployedExecutable, ...]:
+        """Return each executable that these invocations deployed, once per invocation, newest first."""
         unique = {
             (one.invocation, facts.name, facts.digest): DeployedExecutable(
                 invocation=one.invocation,
@@ -112,6 +118,7 @@ class MemoryHistory:
         return tuple(structs.replace(one, runs=()) for one in found[1]) if found is not None else ()
 
     def invocation(self, name: str) -> tuple[PastInvocation, tuple[PastScenario, ...]] | None:
+        """Return the invocation with this id and all its scenario results, or None if it is unknown."""
         if name not in self._invocations:
             return None
         return self._invocations[name], tuple(one for one in self._scenarios.values() if one.invocation == name)
@@ -155,10 +162,12 @@ class HistoryAsOf:
     before: int
 
     def results(self, query: ResultQuery) -> tuple[PastScenario, ...]:
+        """Return the scenario results that match a query and are older than this view's time, newest first."""
         before = self.before if query.before is None else min(query.before, self.before)
         return self.reader.results(structs.replace(query, before=before))
 
     def known(self) -> tuple[PastScenario, ...]:
+        """Return the newest result of every scenario as of this view's time, without its runs."""
         newest = self.reader.results(ResultQuery(before=self.before, newest=1, invalidated=True))
         return tuple(structs.replace(one, runs=()) for one in newest)
 
@@ -166,4 +175,5 @@ class HistoryAsOf:
         return self.reader.invocations(since=since, before=self.before if before is None else min(before, self.before))
 
     def pruned_failures(self) -> tuple[PastScenario, ...]:
+        """Return the failed results older than this view's time whose evidence was pruned from the history."""
         return tuple(one for one in self.reader.pruned_failures() if one.at < self.before)

@@ -18,7 +18,7 @@ from meshkit_chaos.text_formatting import format_list
 
 @dataclass(frozen=True, slots=True)
 class IndexDifference:
-    """A difference between the index and a new evaluation of a bundle.
+    """A difference between the results in the history's index and a new evaluation of their evidence archive.
 
     ``damage`` is false if the stored result is intact, and only its evaluation has changed.
     """
@@ -60,18 +60,23 @@ def compare_with_index(
 
 
 def _describe_verdict_change(indexed: PastScenario, current: PastScenario) -> str:
+    """Describe how a scenario's verdict in the history's index differs from its new evaluation."""
     if indexed.verdict == current.verdict:
         return f"{indexed.scenario} keeps the verdict {current.verdict}, but the details of its runs differ"
     return f"{indexed.scenario} is stored as {indexed.verdict} and now evaluates as {current.verdict}"
 
 
 def _comparable_facts(result: PastScenario) -> PastScenario:
-    """Return a result without its sentences, and without the invalidation marks that users added later."""
+    """Return a scenario result without its explanatory texts, and without any later marking of its runs as invalid.
+
+    What remains can be compared with a new evaluation of the evidence.
+    """
     runs = tuple(structs.replace(run, invalidated="", objectives=_without_sentences(run.objectives)) for run in result.runs)
     return structs.replace(result, sentence="", runs=runs)
 
 
 def _without_sentences(objectives: tuple[PastObjective, ...]) -> tuple[PastObjective, ...]:
+    """Return the objectives' outcomes with their explanatory texts cleared, so that only facts are compared."""
     return tuple(structs.replace(one, sentence="") for one in objectives)
 
 
@@ -87,12 +92,15 @@ def _without_unindexed_fields(evaluated: PastScenario, indexed: PastScenario | N
 
 
 def _recorded_invocation_fields(invocation: PastInvocation) -> PastInvocation:
-    """Return an invocation with its evaluated fields reset, leaving those that are copied from the evidence."""
+    """Return an invocation with its verdict and other computed fields reset, so that only recorded facts are compared."""
     return structs.replace(invocation, verdict="pass", environment="clean", sentence="")
 
 
 def _recorded_result_fields(result: PastScenario) -> PastScenario:
-    """Return a result with only the fields that are copied from the evidence, and so cannot change with the version."""
+    """Return a scenario result with its verdicts and other computed fields reset, so that only recorded facts are compared.
+
+    Those facts are copied from the evidence, and so cannot change with the version of this program.
+    """
     runs = tuple(
         structs.replace(run, verdict="pass", outcome="completed", environment="clean", plan_digest="", faults=(), objectives=())
         for run in result.runs
@@ -102,7 +110,7 @@ def _recorded_result_fields(result: PastScenario) -> PastScenario:
 
 
 def _plan_digests(result: PastScenario) -> tuple[str, ...]:
-    """Return a result's settings digest and the plan digest of each of its runs."""
+    """Return the hashes of the configuration that a result ran with: its settings digest and each run's plan digest."""
     return (result.context.settings, *(run.plan_digest for run in result.runs))
 
 

@@ -47,10 +47,12 @@ class IndexReader(HistoryReader):
         self._database = database
 
     def results(self, query: ResultQuery) -> tuple[PastScenario, ...]:
+        """Return the scenario results that match a query, newest first, with their runs and objectives."""
         with self._database.reading() as connection:
             return tuple(load_full_results(connection, select_result_rows(connection, query)))
 
     def known(self) -> tuple[PastScenario, ...]:
+        """Return the newest result of every scenario, without its runs, sorted by scenario id."""
         with self._database.reading() as connection:
             newest = select_result_rows(connection, ResultQuery(newest=1, invalidated=True))
             return tuple(result_from_row(row, ()) for row in sorted(newest, key=lambda row: row["scenario"]))
@@ -62,6 +64,7 @@ class IndexReader(HistoryReader):
             return tuple(map(invocation_from_row, raw_sql.fetch_rows(connection, query, since=since, before=before)))
 
     def pruned_failures(self) -> tuple[PastScenario, ...]:
+        """Return the failed results whose evidence was pruned from the history, newest first."""
         query = "SELECT pruned_failures.failures FROM pruned_failures JOIN pruned USING (invocation)"
         with self._database.reading() as connection:
             kept = raw_sql.fetch_column(connection, query) if schema_info.is_readable(connection, "pruned_failures") else []
@@ -69,7 +72,7 @@ class IndexReader(HistoryReader):
         return tuple(sorted(found, key=lambda one: (one.at, one.invocation), reverse=True))
 
     def outlines(self) -> tuple[ResultOutline, ...]:
-        """Return every result, newest first, with only the fields that the retention rules need."""
+        """Return every scenario result, newest first, with only the fields that are needed to decide what to prune."""
         query = """SELECT invocation, scenario, environment_class, verdict, invalidated FROM results
             ORDER BY at DESC, invocation DESC, position"""
         with self._database.reading() as connection:
@@ -82,12 +85,12 @@ class IndexReader(HistoryReader):
             )
 
     def results_without_runs(self, invocation: str) -> tuple[PastScenario, ...]:
-        """Return an invocation's results without their runs, in announced order. Empty for an unknown invocation."""
+        """Return an invocation's scenario results in planned order, without their runs. Empty for an unknown invocation."""
         with self._database.reading() as connection:
             return tuple(result_from_row(row, ()) for row in select_invocation_rows(connection, invocation))
 
     def invocation(self, name: str) -> tuple[PastInvocation, tuple[PastScenario, ...]] | None:
-        """Return one invocation with all its results in announced order, or None if it is unknown."""
+        """Return one invocation with all its scenario results in planned order, or None if it is unknown."""
         with self._database.reading() as connection:
             return load_invocation(connection, name)
 
@@ -98,13 +101,13 @@ class IndexReader(HistoryReader):
             return next(iter(raw_sql.fetch_column(connection, query, run=run)), None)
 
     def bundle_of(self, invocation: str) -> str | None:
-        """Return the file name of an invocation's bundle, or None if the invocation is unknown."""
+        """Return the file name of an invocation's evidence archive, or None if the invocation is unknown."""
         query = "SELECT bundle FROM invocations WHERE invocation = :name"
         with self._database.reading() as connection:
             return next(iter(raw_sql.fetch_column(connection, query, name=invocation)), None)
 
     def bundles(self) -> dict[str, str]:
-        """Return the file name of each invocation's bundle, by invocation id."""
+        """Return the file name of each invocation's evidence archive, by invocation id."""
         with self._database.reading() as connection:
             return dict(raw_sql.fetch_tuples(connection, "SELECT invocation, bundle FROM invocations"))
 
@@ -125,7 +128,7 @@ class IndexReader(HistoryReader):
             return frozenset(name for batch in found for name in batch)
 
     def documents(self, invocation: str | None = None) -> tuple[dict[str, Any], ...]:
-        """Return the invocation, name, digest and size of each derived document, for one invocation or for all."""
+        """Return the invocation, name, digest and size of each stored report file, for one invocation or for all."""
         with self._database.reading() as connection:
             if invocation is None:
                 return tuple(raw_sql.fetch_rows(connection, "SELECT * FROM artifacts ORDER BY invocation, name"))
@@ -140,7 +143,7 @@ class IndexReader(HistoryReader):
             return tuple(map(delivery_from_row, rows))
 
     def deliveries_of(self, keys: Collection[str]) -> tuple[DeliveryRecord, ...]:
-        """Return the delivery records with these keys, in no particular order."""
+        """Return the delivery state of the notifications with these keys, in no particular order."""
         with self._database.reading() as connection:
             found = (
                 raw_sql.fetch_rows(connection, "SELECT * FROM outbox WHERE key IN :keys", keys=batch)
@@ -149,12 +152,12 @@ class IndexReader(HistoryReader):
             return tuple(delivery_from_row(row) for rows in found for row in rows)
 
     def mark_ids(self) -> frozenset[str]:
-        """Return the ids of all invalidation marks in the index."""
+        """Return the ids of all records in the index that mark a run as invalid or as valid again."""
         with self._database.reading() as connection:
             return frozenset(raw_sql.fetch_column(connection, "SELECT mark FROM marks"))
 
     def marks(self, run: str) -> tuple[dict[str, Any], ...]:
-        """Return the invalidation marks of a run, oldest first."""
+        """Return the records in which users marked a run as invalid or as valid again, oldest first."""
         with self._database.reading() as connection:
             found = raw_sql.fetch_rows(connection, "SELECT * FROM marks WHERE run = :run ORDER BY at, mark", run=run)
         return tuple(row | {"counts": bool(row["counts"])} for row in found)

@@ -38,12 +38,19 @@ def _lock_shared(connection: Connection, key: str) -> None:
 
 
 def lock_files_shared(connection: Connection) -> None:
-    """Prevent the removal of stored files until the transaction ends, so that a prune sees the files that it indexes."""
+    """Take a shared database lock that stops pruning from deleting stored files until the transaction ends.
+
+    A later prune then sees the files that this transaction indexes.
+    """
     _lock_shared(connection, _FILES_LOCK)
 
 
 def lock_invocation(connection: Connection, invocation: str) -> None:
-    """Take the shared file lock, the shared mark lock and the invocation's own lock, in this order and one round trip."""
+    """Take the PostgreSQL advisory locks that are needed to write one invocation into the index, in one round trip.
+
+    In order: the shared lock against deleting stored files, the shared lock against marking runs as invalid, and the
+    invocation's own lock.
+    """
     if connection.dialect.name == "postgresql":
         locks = """SELECT pg_advisory_xact_lock_shared(hashtextextended(:files, 0)),
             pg_advisory_xact_lock_shared(hashtextextended(:marks, 0)), pg_advisory_xact_lock(hashtextextended(:name, 0))"""
@@ -51,7 +58,7 @@ def lock_invocation(connection: Connection, invocation: str) -> None:
 
 
 def lock_outbox(connection: Connection) -> int:
-    """Lock the outbox until the transaction ends, and return the database's time in ns when the lock was acquired."""
+    """Lock the outbox of queued notifications until the transaction ends, and return the database's time then, in ns."""
     locked = " FROM pg_advisory_xact_lock(hashtextextended(:what, 0))" if connection.dialect.name == "postgresql" else ""
     return int(raw_sql.execute(connection, NOW_QUERIES[connection.dialect.name] + locked, what="outbox").scalar_one())
 
@@ -62,15 +69,19 @@ def lock_files_exclusive(connection: Connection) -> None:
 
 
 def lock_marks_shared(connection: Connection) -> None:
-    """Prevent new invalidation marks until the transaction ends. Take this before the lock of an invocation.
+    """Take a shared database lock that stops runs from being marked as invalid or valid until the transaction ends.
 
-    A mark on a run that is being rewritten would update the row that is being replaced, and be lost.
+    Take this before the lock of an invocation. A mark on a run that is being rewritten would update the row that is being
+    replaced, and be lost.
     """
     _lock_shared(connection, _MARKS_LOCK)
 
 
 def lock_marks_exclusive(connection: Connection) -> None:
-    """Take the mark lock exclusively, so that no invocation is written or pruned until the transaction ends."""
+    """Take the exclusive database lock for marking runs as invalid or valid.
+
+    No invocation is written or pruned until the transaction ends.
+    """
     lock(connection, _MARKS_LOCK)
 
 
@@ -79,11 +90,12 @@ _MARKS_LOCK: Final = "marks of runs"
 
 
 def bundle_of(connection: Connection, invocation: str) -> str | None:
-    """Return the name of the bundle from which an invocation was indexed, or None if the invocation is unknown."""
+    """Return the file name of the evidence archive from which an invocation was indexed, or None if it is unknown."""
     return raw_sql.execute(connection, "SELECT bundle FROM invocations WHERE invocation = :name", name=invocation).scalar()
 
 
 def was_pruned(connection: Connection, invocation: str) -> bool:
+    """Return whether the index records that an invocation was deleted by pruning."""
     return raw_sql.execute(connection, "SELECT at FROM pruned WHERE invocation = :name", name=invocation).scalar() is not None
 
 
@@ -95,10 +107,10 @@ def put_invocation(
     bundle: str,
     documents: Mapping[str, tuple[str, int]] = MappingProxyType({}),
 ) -> None:
-    """Write an invocation and its results into the index, replacing any earlier state.
+    """Write an invocation and its results into the history's index database, replacing any earlier state.
 
-    ``documents``: the digest and size of each derived document, by name. Raises HistoryProblem if a run belongs to another
-    invocation.
+    ``bundle``: the file name of its evidence archive. ``documents``: the digest and size of each report file, by name. Raises
+    HistoryProblem if a run belongs to another invocation.
     """
     name, runs = invocation.invocation, [run for one in scenarios for run in one.runs]
     delete_invocation(connection, name)
@@ -123,7 +135,10 @@ def put_invocation(
 def _optional_table_rows(
     connection: Connection, invocation: str, scenarios: Sequence[PastScenario]
 ) -> batch_writes.RowsByTable:
-    """Return an invocation's rows for those optional tables that this user can write."""
+    """Return an invocation's rows for the index's optional tables: former scenario ids, injection offsets and options.
+
+    Tables that this database user cannot write are left out.
+    """
     with_offset = [run for one in scenarios for run in one.runs if run.moment is not None]
     rows: batch_writes.RowsByTable = {
         t.former_names: [{"invocation": invocation, "scenario": one.scenario, "was": one.was} for one in scenarios if one.was],
@@ -189,7 +204,7 @@ def unprune(connection: Connection, invocation: str) -> None:
 
 
 def put_mark(connection: Connection, mark: Mark) -> bool:
-    """Store an invalidation mark and apply it to its run. Returns whether the mark is new."""
+    """Store a record that marks a run as invalid or as valid again, and apply it to the run. Returns whether it is new."""
     lock_marks_exclusive(connection)
     if connection.execute(sa.select(t.marks.c.run).where(t.marks.c.mark == mark.mark)).scalar() is not None:
         return False
@@ -199,9 +214,9 @@ def put_mark(connection: Connection, mark: Mark) -> bool:
 
 
 def put_delivery(connection: Connection, delivery: DeliveryRecord) -> bool:
-    """Write a delivery record to the outbox unless a later state is stored, and return whether anything changed.
+    """Write a notification's delivery state to the outbox table unless a later state is stored there.
 
-    A written row is not claimed by any worker. The caller must hold ``lock_outbox``.
+    Returns whether anything changed. A written row is not claimed by any worker. The caller must hold ``lock_outbox``.
     """
     query = sa.select(t.outbox).where(t.outbox.c.key == delivery.key).with_for_update()
     row = connection.execute(query).mappings().first()
@@ -216,7 +231,10 @@ def put_delivery(connection: Connection, delivery: DeliveryRecord) -> bool:
 
 
 def apply_marks(connection: Connection, runs: Collection[str]) -> None:
-    """Apply the newest mark of each run, and flag each result that contains an invalid run as invalidated."""
+    """Update the index so that each run is invalid or valid according to the newest user's mark on it.
+
+    Each scenario result that contains an invalid run is flagged as invalidated.
+    """
     query = "SELECT run, counts, reason FROM marks WHERE run IN :runs ORDER BY at, mark"
     newest = {mark["run"]: mark for batch in batches(list(runs)) for mark in raw_sql.fetch_rows(connection, query, runs=batch)}
     for run, mark in newest.items():

@@ -24,30 +24,36 @@ _MIN_RUNS: Final = 2
 
 
 def injection_window(run: PastRun) -> int:
-    """Return the length of a run's injection window in ns, or 0 if it injected right after the baseline.
+    """Return the length in ns of the period from which a run chose its fault's injection time at random.
 
-    Runs of older versions give 0 too. Returns ``FIXED_OFFSET`` if a user chose the offset, as a search for the worst one does.
-    Such runs are comparable with no others.
+    Returns 0 if it injected right after the baseline, and for runs of older versions. Returns ``FIXED_OFFSET`` if a user chose
+    the offset, as a search for the worst one does. Such runs are comparable with no others.
     """
     return FIXED_OFFSET if run.spread is None and run.moment is not None else run.spread or 0
 
 
 def distinct_windows(results: Iterable[PastScenario]) -> tuple[int, ...]:
-    """Return the distinct injection windows of these results' runs, sorted."""
+    """Return the distinct lengths in ns of the periods within which these results' runs randomised their injection times.
+
+    They are sorted, and include the special values of ``injection_window``.
+    """
     return tuple(sorted({injection_window(run) for one in results for run in one.runs}))
 
 
 def filter_by_window(results: Iterable[PastScenario], window: int) -> tuple[PastScenario, ...]:
-    """Return the results with only their runs that used this injection window, dropping results without such runs."""
+    """Keep only the runs that chose their fault's injection time from a period of ``window`` ns.
+
+    Results without such runs are dropped.
+    """
     filtered = ((one, tuple(run for run in one.runs if injection_window(run) == window)) for one in results)
     return tuple(structs.replace(one, runs=runs) if len(runs) < len(one.runs) else one for one, runs in filtered if runs)
 
 
 def offset_coverage(results: Sequence[PastScenario], objective: str) -> Strikes | None:
-    """Summarise the injection offsets of the newest runs of all nights, with the times of one objective.
+    """Summarise at which times recent runs injected their faults, with one objective's recovery time for each.
 
-    Returns None without an injection window, or if fewer than two times were measured. This does not show whether the offset
-    matters: a system that gets slower every night can look the same.
+    Returns None if the runs did not randomise their injection times, or if fewer than two recovery times were measured. This
+    does not show whether the injection time matters: a system that gets slower every night can look the same.
     """
     counting = [one for one in results if one.counts]
     window = next((found for one in counting for run in one.runs if (found := injection_window(run)) != FIXED_OFFSET), 0)
@@ -68,7 +74,10 @@ def offset_coverage(results: Sequence[PastScenario], objective: str) -> Strikes 
 
 
 def describe_offsets(results: Sequence[PastScenario]) -> str:
-    """Describe how many offsets the results covered in the newest run's injection window. Empty if it has none."""
+    """Describe at how many different times a scenario's results injected their faults, and over what period.
+
+    Only runs that randomised their injection time over the same period as the newest run count. Empty if that run did not.
+    """
     counting = [one for one in results if one.counts]
     window = next((found for one in counting for run in one.runs if (found := injection_window(run)) != FIXED_OFFSET), 0)
     matching = filter_by_window(counting, window)

@@ -51,7 +51,10 @@ class CheckReport:
 
 
 def verify_history(history: History) -> CheckReport:
-    """Check all stored files, evaluate every bundle again and compare it with the index. Changes nothing."""
+    """Check all files of a run history, evaluate every evidence archive again, and compare the results with the index.
+
+    Nothing is changed.
+    """
     names, known = history.store.names(), history.bundles()
     marks = [name for name in names if is_mark(name)]
     deliveries = [name for name in names if is_delivery(name)]
@@ -78,7 +81,7 @@ def verify_history(history: History) -> CheckReport:
 
 
 def _find_index_differences(history: History, bundles: Mapping[str, str]) -> Iterator[tuple[str, IndexDifference]]:
-    """Yield each bundle that is unreadable, or whose new evaluation differs from the index, with the difference."""
+    """Yield each evidence archive that is unreadable or whose new evaluation differs from the index, with the difference."""
     verdict_files = {one["invocation"]: one["digest"] for one in history.documents() if one["name"] == "verdict.json"}
     for invocation, bundle in sorted(bundles.items()):
         try:
@@ -104,9 +107,9 @@ def _read_stored_verdict(history: History, file_digest: str) -> InvocationVerdic
 
 
 def _check_unindexed_bundles(history: History, names: frozenset[str], known: Mapping[str, str]) -> Iterator[tuple[str, str]]:
-    """Yield the name and problem of each stored bundle that is wrongly missing from the index.
+    """Yield the name and problem of each stored evidence archive that is wrongly missing from the history's index.
 
-    Such a bundle is only harmless if it is an earlier state of an indexed invocation, or was left by an interrupted prune.
+    Such an archive is only harmless if it is an earlier state of an indexed invocation, or was left by an interrupted prune.
     """
     pruned = history.pruned_invocations() - known.keys()
     for name in sorted(names - set(known.values())):
@@ -126,7 +129,7 @@ def _check_unindexed_bundles(history: History, names: frozenset[str], known: Map
 
 
 def _check_marks(history: History, names: list[str]) -> Iterator[tuple[str, str]]:
-    """Yield the name and problem of each mark file that is damaged or missing from the index."""
+    """Yield the name and problem of each run invalidation record that is damaged or missing from the history's index."""
     for name in sorted(names):
         try:
             mark = read_mark(name, history.store.read(name))
@@ -138,7 +141,7 @@ def _check_marks(history: History, names: list[str]) -> Iterator[tuple[str, str]
 
 
 def _check_deliveries(history: History, names: list[str]) -> Iterator[tuple[str, str]]:
-    """Yield the name and problem of each delivery record that is damaged or newer than the index."""
+    """Yield the name and problem of each notification delivery record that is damaged or newer than the history's index."""
     known = {one.key: one for one in history.deliveries()}
     for name in sorted(names):
         try:
@@ -161,7 +164,7 @@ def _check_log_archives(history: History, names: frozenset[str]) -> Iterator[tup
 
 
 def _check_document(history: History, file_digest: str, names: frozenset[str]) -> str:
-    """Describe the problem if a derived document is missing or altered, or return an empty string."""
+    """Describe the problem if a report file stored under this digest is missing or altered, or return an empty string."""
     name = f"sha256/{file_digest[:2]}/{file_digest[2:]}"
     if name not in names:
         return "the file is missing; run `history rebuild` to regenerate it"
@@ -170,9 +173,9 @@ def _check_document(history: History, file_digest: str, names: frozenset[str]) -
 
 
 def rebuild_index(history: History, *, documents: DocumentRenderer = no_documents) -> CheckReport:
-    """Rebuild the index from all stored bundles, marks and delivery records.
+    """Rebuild the history's index database from its evidence archives, run invalidations and notification records.
 
-    If an invocation has several bundles, the most complete one is used.
+    If an invocation has several archives, the most complete one is used.
     """
     names = history.store.names()
     latest, problems = _find_most_complete_bundles(history, names)
@@ -203,7 +206,7 @@ def rebuild_index(history: History, *, documents: DocumentRenderer = no_document
 
 
 def _index_mark_or_delivery(connection: Connection, name: str, data: bytes) -> None:
-    """Write a stored mark or delivery record into the index."""
+    """Write a stored file, either a run invalidation record or a notification delivery record, into the index."""
     if is_mark(name):
         index_writes.put_mark(connection, read_mark(name, data))
     else:
@@ -211,7 +214,7 @@ def _index_mark_or_delivery(connection: Connection, name: str, data: bytes) -> N
 
 
 def _find_most_complete_bundles(history: History, names: frozenset[str]) -> tuple[dict[str, str], list[tuple[str, str]]]:
-    """Return the most complete bundle of each invocation that was not pruned, and the problems with other bundles."""
+    """Return the most complete evidence archive of each invocation that was not pruned, and problems with other archives."""
     pruned = history.pruned_invocations() - history.bundles().keys()
     latest: dict[str, str] = {}
     problems: list[tuple[str, str]] = []

@@ -30,6 +30,7 @@ class LazyReader(IndexReader):
         self._unread: dict[int, Row] = {}
 
     def results(self, query: ResultQuery) -> tuple[PastScenario, ...]:
+        """Return the scenario results that match a query, newest first. Their runs are loaded on first access."""
         return tuple(map(self._lazy_result, select_result_rows(self._connection, query)))
 
     def _lazy_result(self, row: Row) -> PastScenario:

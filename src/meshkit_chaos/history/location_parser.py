@@ -102,7 +102,7 @@ def _load_or_register_project(main: History, project: Project, *, create: bool, 
 
 
 def _open_area(location: str, area: str, clock: Clock, *, artifacts: str | None, create: bool, retry: Retry) -> History:
-    """Open the database and file store of one project's area in a history."""
+    """Open the database and file store of one project's part (``area``) of a shared run history."""
     from meshkit_chaos.history.database import open_postgres, open_sqlite  # noqa: PLC0415  # slow to import
     from meshkit_chaos.history.history_store import History  # noqa: PLC0415  # as above
 
@@ -116,7 +116,10 @@ def _open_area(location: str, area: str, clock: Clock, *, artifacts: str | None,
 
 
 def _scope_to_area(index: Path, store: Store, area: str) -> tuple[Path, Store]:
-    """Return the SQLite path and the file store of a project's area, given those of the main area."""
+    """Return the SQLite path and file store of one project's part (``area``) of a shared history.
+
+    ``index`` and ``store`` are those of the main part, and are returned unchanged if ``area`` is empty.
+    """
     return (index.parent / AREAS_DIRECTORY / area / index.name, StoreArea(store, area)) if area else (index, store)
 
 
@@ -214,6 +217,7 @@ class MissingStore:
         raise self._not_configured_error()
 
     def _not_configured_error(self) -> UsageError:
+        """Build the error that reports that a PostgreSQL history needs an ``--artifacts`` location."""
         return UsageError(
             "a history in PostgreSQL needs a separate location for its evidence bundles",
             hint="pass a directory or s3://… with --artifacts",

@@ -90,12 +90,15 @@ class _JournalLine(Struct, frozen=True, kw_only=True):
 
 
 def log_archive_name(bundle: str) -> str:
-    """Return the file name of the log archive that belongs to a bundle."""
+    """Return the file name of the archive of member logs that belongs to an invocation's evidence archive."""
     return "logs/" + bundle.removeprefix("runs/")
 
 
 def bundle_of_logs(name: str) -> BundleName | None:
-    """Return the parsed name of the bundle that a log archive belongs to, or None if this is no archive's name."""
+    """Given the file name of an archive of member logs, return the parsed name of the evidence archive it belongs to.
+
+    Returns None if ``name`` is not the name of a log archive.
+    """
     return parse_bundle_name("runs/" + name.removeprefix("logs/")) if name.startswith("logs/") else None
 
 
@@ -125,6 +128,7 @@ def collect_logs(out: Path, evidence: Evidence) -> LogArchive:
 
 
 def _make_file_info(name: str, event: _CollectedLog, *, kept: int, why: str) -> LogFileInfo:
+    """Build the manifest entry of a member log, of which ``kept`` bytes are archived. ``why`` explains an omission."""
     return LogFileInfo(name=name, member=event.member, bytes=event.bytes, kept=kept, truncated=event.truncated, why=why)
 
 
@@ -163,7 +167,10 @@ def _read_tail(out: Path, name: str, *, event: _CollectedLog, max_bytes: int) ->
 
 
 def pack_logs(bundle: str, logs: LogArchive) -> tuple[str, bytes]:
-    """Pack the logs that belong to a bundle, and return the archive's name and bytes. Raises HistoryProblem."""
+    """Pack an invocation's member logs into an archive, and return its file name and bytes.
+
+    The name is derived from ``bundle``, the name of the invocation's evidence archive. Raises HistoryProblem.
+    """
     files = {_MANIFEST: encode(LogManifest(version=1, files=logs.files)), **logs.data}
     return log_archive_name(bundle), gzip.compress(build_tar(files), compresslevel=6, mtime=0)
 
@@ -193,10 +200,12 @@ _HINT: Final = "delete it; verdicts do not depend on logs"
 
 
 def _is_allowed_in_archive(name: str) -> bool:
+    """Return whether a file name may appear in an archive of member logs: the manifest, or a log file."""
     return name == _MANIFEST or _is_log_path(name)
 
 
 def _is_log_path(name: str) -> bool:
+    """Return whether a name is a valid path of a member's log file in a results directory."""
     return len(name) <= _MAX_NAME_LENGTH and _NAME.fullmatch(name) is not None
 
 

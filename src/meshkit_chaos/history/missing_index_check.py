@@ -10,7 +10,7 @@ from meshkit_chaos.history.location_parser import ARTIFACTS_DIRECTORY, INDEX_FIL
 
 
 def check_index_not_lost(folder: Path) -> None:
-    """Raise HistoryProblem if a history directory has evidence bundles but no index."""
+    """Raise HistoryProblem if a history directory has evidence archives but its index database is missing."""
     with contextlib.suppress(OSError):  # opening the history reports other errors
         # Check in this order, because a process that is creating a history writes the index first.
         if any((folder / ARTIFACTS_DIRECTORY).glob("runs/*/*/*.tar.gz")) and not (folder / INDEX_FILE).exists():

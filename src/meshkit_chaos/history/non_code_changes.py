@@ -12,10 +12,10 @@ _OFFSETS_TEXT = "the injection offsets"
 def describe_other_changes(
     before: PastScenario, after: PastScenario, *, earlier: PastScenario | None = None
 ) -> tuple[str, ...]:
-    """Describe what changed between two results apart from the build, such as the settings or the tool version.
+    """Describe what changed between two results of a scenario apart from the build, such as settings or tool version.
 
-    Empty if only the build changed, or if nothing is known. ``earlier`` is the result before ``before``: plans that differ
-    every night anyway explain nothing.
+    Empty if only the build changed, or if nothing is known. ``earlier`` is the result before ``before``. If its settings differ
+    too, they change every night anyway, and explain nothing.
     """
     found = []
     if _settings_differ(before, after) and not (earlier is not None and _settings_differ(earlier, before)):
@@ -43,6 +43,7 @@ def _settings_differ(first: PastScenario, second: PastScenario) -> bool:
 
 
 def _plan_digests(result: PastScenario) -> set[str]:
+    """Return the hashes of the plans (the resolved scenario, environment and binaries) that a result's runs executed."""
     return {run.plan_digest for run in result.runs} - {""}
 
 

@@ -56,7 +56,7 @@ class DeliveryRecord(Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tr
 
     @property
     def rank(self) -> tuple[bool, int, int]:
-        """The sort key that decides which record of one key wins: delivered first, then by revision, then by state."""
+        """The sort key that decides which of one notification's records wins: delivered first, then by revision, then state."""
         return self.state == "delivered", self.revision, _PRECEDENCE[self.state]
 
 
@@ -64,12 +64,12 @@ COLUMNS: Final = DeliveryRecord.__struct_fields__
 
 
 def is_delivery(name: str) -> bool:
-    """Return whether a file name is that of a delivery record."""
+    """Return whether a file name in the history's store is that of a notification delivery record."""
     return _NAME.fullmatch(name) is not None
 
 
 def encode_delivery(delivery: DeliveryRecord) -> tuple[str, bytes]:
-    """Return the file name and bytes of a delivery record. The same state always gives the same file."""
+    """Return the file name and bytes of a notification delivery record. The same state always gives the same file."""
     data = encode(delivery)
     year, month = format_iso(delivery.at)[:7].split("-")
     name = f"{_short_digest(delivery.key)}-{delivery.revision:04d}-{digest(data)[:16]}.json"
@@ -77,7 +77,7 @@ def encode_delivery(delivery: DeliveryRecord) -> tuple[str, bytes]:
 
 
 def read_delivery(name: str, data: bytes) -> DeliveryRecord:
-    """Decode and validate a delivery record file. Raises HistoryProblem."""
+    """Decode and validate a stored file that records a notification's delivery state. Raises HistoryProblem."""
     found = _NAME.fullmatch(name)
     if len(data) > _MAX_BYTES:
         raise HistoryProblem(f"the delivery record {name[:200]!r} is larger than {_MAX_BYTES} bytes", hint=_FOREIGN_HINT)
@@ -110,7 +110,7 @@ def read_delivery(name: str, data: bytes) -> DeliveryRecord:
 
 
 def latest_by_key(deliveries: Iterable[DeliveryRecord]) -> dict[str, DeliveryRecord]:
-    """Return the highest-ranking record for each delivery key."""
+    """Return the winning delivery record of each notification, by its key: a delivered one, or else the latest."""
     found: dict[str, DeliveryRecord] = {}
     for record in deliveries:
         if record.key not in found or record.rank > found[record.key].rank:
@@ -119,6 +119,7 @@ def latest_by_key(deliveries: Iterable[DeliveryRecord]) -> dict[str, DeliveryRec
 
 
 def _short_digest(key: str) -> str:
+    """Return the first 16 hex digits of the SHA-256 of a notification's key, for use in a file name."""
     return digest(key.encode())[:16]
 
 

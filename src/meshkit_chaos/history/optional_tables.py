@@ -57,7 +57,10 @@ _COPY_GRANTS: Final = """
 
 
 def convert_unreleased_schema(connection: Connection, version: str) -> None:
-    """Copy an unreleased schema's data into the optional tables, and set the released schema version."""
+    """Convert a history index that a development build wrote, with an unreleased schema version, to the released one.
+
+    The data in its extra columns is copied into the optional tables.
+    """
     create_missing(connection)
     was = sa.text("SELECT invocation, scenario, was FROM results WHERE was <> ''")
     _replace_rows(connection, t.former_names, was)

@@ -21,10 +21,11 @@ _URL: Final = re.compile(r"(?:[a-z+]+://)?(?:[^/@]*@)?(?P<host>[^/:]+)(?::\d+(?=
 
 
 class Project(Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """A project that uses a history, identified by its ``name`` or its ``repository``, so that either can change.
+    """A project that uses a shared run history, identified by its ``name`` or its ``repository``, so either can change.
 
-    Both may be empty. ``by_operator``: the operator gave the main area to this project, which cancels the earlier entries of
-    the main area. ``host``: the remote is a branch of the project's own repository, and so moves with it when the repository is
+    Both may be empty. ``area``: the project's own part of the history, with separate tables and files; the first project gets
+    the main area. ``by_operator``: the operator gave the main area to this project, which cancels the earlier entries of the
+    main area. ``host``: the remote is a branch of the project's own repository, and so moves with it when the repository is
     renamed. ``remote_area``: the project's area in the remote that this history pulled from, if that is not the main area.
     """
 
@@ -51,7 +52,10 @@ def normalise_repository_url(url: str) -> str:
 
 
 def active_entries(registered: Sequence[Project]) -> list[Project]:
-    """Return the registry entries that an operator has not superseded, newest first."""
+    """Return the entries in a shared history's list of projects that are still in force, newest first.
+
+    When an operator gives the history's main part to a project, the earlier entries for that part are superseded.
+    """
     named = max((index for index, one in enumerate(registered) if one.by_operator), default=0)
     return [one for index, one in enumerate(registered) if index >= named or one.area != MAIN_AREA][::-1]
 
@@ -69,7 +73,10 @@ def find_project_entry(project: Project, entries: Sequence[Project]) -> Project 
 
 
 def area_of(project: Project, registered: Sequence[Project]) -> str | None:
-    """Return a project's storage area, or None if it has none yet and the main area belongs to another project."""
+    """Return the name of a project's own part (area) of a shared history, given the registered projects.
+
+    Returns None if it has none yet and the main part belongs to another project.
+    """
     entries = active_entries(registered)
     if known := find_project_entry(project, entries):
         return known.area
@@ -78,7 +85,7 @@ def area_of(project: Project, registered: Sequence[Project]) -> str | None:
 
 
 def remote_area_of(project: Project, registered: Sequence[Project]) -> str:
-    """Return a project's area in the remote that this history pulled from.
+    """Return the name of a project's own part (area) of the shared remote that this history pulled from.
 
     A CI job's own history holds one project, so only the remote shows that it is one of several.
     """
@@ -87,7 +94,7 @@ def remote_area_of(project: Project, registered: Sequence[Project]) -> str:
 
 
 def entry_to_register(project: Project, registered: Sequence[Project]) -> Project | None:
-    """Return the registry entry that a project must add before it writes, or None if it needs none."""
+    """Return the entry that a project must add to a shared history's list of projects before it writes, or None."""
     area = area_of(project, registered)
     entry = structs.replace(project, area=new_area_name(project) if area is None else area)
     known = (structs.replace(one, by_operator=False) for one in active_entries(registered))
@@ -95,7 +102,7 @@ def entry_to_register(project: Project, registered: Sequence[Project]) -> Projec
 
 
 def new_area_name(project: Project) -> str:
-    """Return a name for a project's new area that is valid as a directory and as a PostgreSQL schema."""
+    """Return a name for a project's new part of a shared history, valid as a directory and as a PostgreSQL schema."""
     text = (project.name or project.repository).casefold()
     readable = re.sub(r"[^a-z0-9]+", "_", text.rpartition("/")[2])[:20].strip("_") or "project"
     return f"{readable}_{hashlib.sha256(text.encode()).hexdigest()[:8]}"

@@ -93,7 +93,10 @@ def register_in_remote(remote: FileStore, project: Project) -> list[Project]:
 
 
 def require_identity(project: Project, registered: Sequence[Project], *, where: str, writes: bool) -> None:
-    """Raise HistoryProblem if it is unclear whether a project is the one that owns the main area."""
+    """Raise HistoryProblem if it is unclear whether this project is the one that owns a shared history's main part.
+
+    ``where`` names the history in the message. ``writes``: the caller is about to write to it.
+    """
     entries = active_entries(registered)
     owners = [one for one in entries if one.area == MAIN_AREA]
     if not owners or find_project_entry(project, entries) or area_of(project, registered) != MAIN_AREA:
@@ -119,7 +122,10 @@ def require_identity(project: Project, registered: Sequence[Project], *, where: 
 
 
 def existing_area(project: Project, registered: Sequence[Project], *, where: str) -> str:
-    """Return the storage area from which a project reads. Raises HistoryProblem if it has none."""
+    """Return the name of the part (area) of a shared history from which a project reads.
+
+    Raises HistoryProblem if it has none. ``where`` names the history in the message.
+    """
     require_identity(project, registered, where=where, writes=False)
     area = area_of(project, registered)
     if area is not None:
@@ -155,19 +161,23 @@ class RemoteArea(Generic[_StoreT]):
 
     @property
     def where(self) -> str:
+        """The location of this project's directory in the shared store, for messages."""
         return f"{self._store.where}/{self._prefix[:-1]}"
 
     def names(self) -> frozenset[str]:
+        """Return the names of this project's files in the shared store."""
         return self._strip_prefix(self._store.names())
 
     def read(self, name: str) -> bytes:
+        """Return the bytes of one of this project's files in the shared store."""
         return self._store.read(self._prefix + name)
 
     def add(self, files: Mapping[str, bytes]) -> int:
+        """Store the files that do not exist yet in this project's directory, and return how many were added."""
         return self._store.add({self._prefix + name: data for name, data in files.items()})
 
     def _strip_prefix(self, names: frozenset[str]) -> frozenset[str]:
-        """Keep the names inside this project's area, with the area's prefix removed."""
+        """Keep the file names that are inside this project's directory of the shared store, with that prefix removed."""
         return frozenset(name.removeprefix(self._prefix) for name in names if name.startswith(self._prefix))
 
 
@@ -175,7 +185,9 @@ class StoreArea(RemoteArea[Store]):
     """A view of one project's files in a history's own artifact store, which also supports removing files."""
 
     def names(self, below: str = "") -> frozenset[str]:
+        """Return the names of this project's stored files, or only of those in the subdirectory ``below``."""
         return self._strip_prefix(self._store.names((self._prefix + below).rstrip("/")))
 
     def remove(self, name: str) -> None:
+        """Delete one of this project's files from the shared store."""
         self._store.remove(self._prefix + name)

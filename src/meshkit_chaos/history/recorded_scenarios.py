@@ -20,7 +20,10 @@ _JOURNAL: Final = re.compile(r"runs/[^/]+/[^/]+/journal\.jsonl")
 
 
 def load_recorded_scenarios(index: IndexReader, store: Store, invocation: str) -> RecordedScenarios | None:
-    """Read the scenarios and environments that an invocation ran, or return None if its bundle is missing or altered."""
+    """Read the scenario and environment definitions that a past invocation ran, from its evidence archive.
+
+    Returns None if the archive is missing or altered.
+    """
     name = index.bundle_of(invocation)
     if name is None:
         return None

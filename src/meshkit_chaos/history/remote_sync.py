@@ -25,9 +25,10 @@ _BATCH_BYTES: Final = 64 * 2**20
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class TransferReport:
-    """The numbers of items that a push or pull added. ``logs`` counts invocations with logs.
+    """The numbers of items that a push or pull of the run history added.
 
-    ``rejected``: the name of each rejected file, with the reason.
+    ``marks`` counts run invalidation records, ``deliveries`` notification records, and ``logs`` invocations with member logs.
+    ``refused``: the name of each rejected file, with the reason.
     """
 
     invocations: int = 0
@@ -39,9 +40,10 @@ class TransferReport:
 
 
 def push(history: History, remote: FileStore) -> TransferReport:
-    """Upload the newest bundles, and the marks, logs, decisions and delivery records that the remote lacks.
+    """Upload the history's files that a remote lacks: evidence archives, logs, gate decisions and other records.
 
-    Bundles that a restored index lacks are included, because they may hold a failure. Raises HistoryProblem or UsageError.
+    The records are those of run invalidations and notification deliveries. Only an invocation's newest archive is uploaded, but
+    archives that a restored index lacks are included, because they may hold a failure. Raises HistoryProblem or UsageError.
     """
     remote_names = remote.names()
     bundles = frozenset((*unindexed_bundles(history, history.store), *history.bundles().values()))
@@ -62,7 +64,10 @@ def push(history: History, remote: FileStore) -> TransferReport:
 
 
 def _companion_files(store: FileStore, bundles: frozenset[str]) -> Iterable[str]:
-    """Yield the names of all marks and decisions, and of the log archives of these bundles."""
+    """Yield the names of the stored files that are pushed along with these evidence archives.
+
+    They are the archives' member logs, and all run invalidation records and gate decisions.
+    """
     for name in store.names():
         bundle = bundle_of_logs(name)
         if is_mark(name) or decided_at(name) is not None or (bundle is not None and bundle.name in bundles):
@@ -85,11 +90,11 @@ def _read_in_batches(store: FileStore, names: Iterable[str], rejected: list[tupl
 
 
 def pull(history: History, remote: FileStore, *, since: int = 0, documents: DocumentRenderer = no_documents) -> TransferReport:
-    """Import the files that a remote has and the history lacks.
+    """Import the files that a remote has and the local run history lacks.
 
-    Only invocations that started at or after ``since`` (ns since the epoch) are imported, but marks, deliveries and decisions
-    of any age. Logs are only imported together with their bundle, so pruned logs do not come back. Raises HistoryProblem if the
-    remote cannot be listed.
+    Only invocations that started at or after ``since`` (ns since the epoch) are imported, but run invalidations, notification
+    records and gate decisions of any age. Logs are only imported together with their evidence archive, so pruned logs do not
+    come back. Raises HistoryProblem if the remote cannot be listed.
     """
     remote_names = remote.names()
     new = sorted(remote_names - _already_imported(history))
@@ -138,7 +143,10 @@ def _pull_logs(history: History, remote: FileStore, name: str, rejected: list[tu
 
 
 def _already_imported(history: History) -> frozenset[str]:
-    """Return the names of the local files, except bundles that a crashed writer stored but never indexed."""
+    """Return the names of the history's local files, which a pull need not fetch again.
+
+    Evidence archives that a crashed writer stored but never indexed are left out.
+    """
     known = history.bundles().keys()
     names = history.store.names()
     return frozenset(name for name in names if (bundle := parse_bundle_name(name)) is None or bundle.invocation in known)

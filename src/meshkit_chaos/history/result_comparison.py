@@ -57,7 +57,7 @@ def compare_results(before: Sequence[PastScenario], after: Sequence[PastScenario
 
 
 def _scenario_side(result: PastScenario | None) -> ComparisonSide | None:
-    """Return one side of a comparison for a whole scenario, or None if it has no result."""
+    """Return a scenario's verdict as the "before" or "after" side of a comparison of results, or None without a result."""
     if result is None:
         return None
     return ComparisonSide(
@@ -66,7 +66,10 @@ def _scenario_side(result: PastScenario | None) -> ComparisonSide | None:
 
 
 def _objective_side(result: PastScenario | None, name: str) -> ComparisonSide | None:
-    """Return one side of a comparison for an objective, with the time of its slowest valid run, or None."""
+    """Return an objective's verdict and slowest recovery time as the "before" or "after" side of a comparison.
+
+    Runs that were marked as invalid give no time. Returns None if the result lacks the objective.
+    """
     outcomes = [one for run in (result.runs if result else ()) for one in run.objectives if one.name == name]
     if result is None or not outcomes:
         return None
@@ -92,13 +95,14 @@ def _time_sort_key(objective: PastObjective) -> tuple[bool, int]:
 def _compare_sides(
     scenario: str, objective: str, before: ComparisonSide | None, after: ComparisonSide | None
 ) -> ObjectiveDifference:
+    """Build the row that compares one objective, or a whole scenario, between an earlier and a later result."""
     return ObjectiveDifference(
         scenario=scenario, objective=objective, before=before, after=after, difference=_describe_difference(before, after)
     )
 
 
 def _describe_difference(before: ComparisonSide | None, after: ComparisonSide | None) -> str:
-    """Describe how the verdict and the time changed between two sides."""
+    """Describe how the verdict and the recovery time changed between an earlier and a later result."""
     if before is None or after is None:
         return "" if before is after else "only on one side"
     parts = [f"{before.verdict} became {after.verdict}"] if before.verdict != after.verdict else []

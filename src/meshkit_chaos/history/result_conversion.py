@@ -26,9 +26,10 @@ from meshkit_chaos.slo import Duration
 
 
 def to_history_values(results: Results) -> tuple[PastInvocation, tuple[PastScenario, ...]]:
-    """Convert results into the history's record of the invocation and of each scenario, in announced order.
+    """Convert an invocation's results into the values that the history stores for it and for each scenario.
 
-    Scenarios without a result are included. Raises ValueError for a what-if verdict, which is never stored.
+    Scenarios are in planned order, and those without a result are included. Raises ValueError for a what-if verdict (one that
+    was recomputed with other limits than the run used), which is never stored.
     """
     verdict, started = results.verdict, results.started
     if verdict.what_if:
@@ -59,6 +60,7 @@ def _to_past_scenario(
     runs: list[Verdict],
     records: Mapping[str, Record | None],
 ) -> PastScenario:
+    """Convert the combined verdict of a scenario's repeated runs into the result that the history stores."""
     announced = next((scenario for scenario in results.started.scenarios if scenario.id == repetition.scenario), None)
     known_class = next((run.environment_class for run in runs if run.environment_class), results.started.environment_class)
     return PastScenario(
@@ -84,7 +86,10 @@ def _to_past_scenario(
 
 
 def _build_run_context(started: InvocationStarted, record: Record | None) -> RunContext:
-    """Return how a scenario was started. For records without options, ``--env`` is taken from the plan."""
+    """Return the command-line options, settings digest and CI details with which a scenario was started.
+
+    If the invocation log has no options, ``--env`` is taken from the run's plan.
+    """
     environment = record.started.plan.environment if record is not None and record.started is not None else None
     options = started.options
     if options is None:
@@ -111,6 +116,7 @@ def _result_sentence(repetition: Repetition, runs: list[Verdict]) -> str:
 
 
 def _to_past_run(verdict: Verdict, record: Record) -> PastRun:
+    """Convert a run's verdict and record into the value that the history stores for it."""
     begun, ended = run_time_span(record)
     return PastRun(
         run=verdict.run,
@@ -237,6 +243,7 @@ def past_objectives(verdict: Verdict) -> tuple[PastObjective, ...]:
 
 
 def _to_past_objective(finding: Finding, verdict: VerdictName) -> PastObjective:
+    """Convert the evaluation of one objective in a run into the value that the history stores, with this verdict."""
     measured = finding.measured
     return PastObjective(
         name=finding.id,

@@ -124,7 +124,10 @@ def _recency_key(row: Row) -> tuple[int, str, int]:
 
 
 def _select_results(connection: AnyConnection, where: str, /, **values: Any) -> list[Row]:
-    """Select result rows, with the invocation's subject and, if available, the former scenario id and run context."""
+    """Select the rows of the ``results`` table that match the SQL condition ``where``.
+
+    Each row also has the invocation's build labels and, if available, the former scenario id and the run options.
+    """
     optional = (
         column
         for table, column in (("former_names", _FORMER_ID_COLUMN), ("contexts", _CONTEXT_COLUMN))
@@ -154,7 +157,10 @@ def _build_conditions(query: ResultQuery, invocations: list[str] | None) -> tupl
 
 
 def _invocations_with_rare_label(connection: AnyConnection, subject: dict[str, str]) -> list[str] | None:
-    """Return the invocations that have a rare label of the subject, or None if no label is rare."""
+    """Return the ids of the invocations that have one of these build labels, if few invocations have that label.
+
+    Returns None if all labels are common. A short list of ids is faster to query than a filter on the label.
+    """
     query = "SELECT invocation FROM subjects WHERE key = :key AND value = :value LIMIT :few"
     for key, value in subject.items():
         found = raw_sql.fetch_column(connection, query, key=key, value=value, few=_RARE_SUBJECT_LIMIT)

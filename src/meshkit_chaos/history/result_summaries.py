@@ -38,7 +38,10 @@ def slowness_key(lo: int | None, hi: int | None, limit: int | None) -> tuple[boo
 
 
 def _timed_objectives(result: PastScenario) -> Iterator[PastObjective]:
-    """Yield the measured, non-informational objectives with the result's verdict, from valid runs with it too."""
+    """Yield the objective outcomes with a measured time that explain a scenario result's verdict.
+
+    They are not informational, come from valid runs, and both they and their runs have the same verdict as the result.
+    """
     for run in result.runs:
         if not run.invalidated and run.verdict == result.verdict:
             yield from (

@@ -50,7 +50,7 @@ def group_by_cluster(results: Iterable[_Result]) -> dict[str, list[_Result]]:
 
 
 def build_labels(entry: HistoryEntry) -> dict[str, str]:
-    """Return the subject labels without ``cluster``, which all clusters of one fan-out have in common."""
+    """Return the labels that identify the tested build without ``cluster``, so that they are equal for all clusters."""
     return {key: value for key, value in entry.subject.items() if key != "cluster"}
 
 
@@ -65,20 +65,24 @@ def restrict_to_cluster(cluster: str, query: ResultQuery) -> ResultQuery:
 
 
 def is_same_fanout(entry: HistoryEntry, other: HistoryEntry) -> bool:
-    """Return whether two entries are close enough in time to be jobs of one fan-out, or a job and its retry."""
+    """Return whether two invocations or results are close enough in time to be part of one CI pipeline (fan-out).
+
+    Such a pipeline runs one job per cluster. A job's retry counts too.
+    """
     same_commit = entry.subject.get("commit") == other.subject.get("commit")
     return abs(entry.at - other.at) <= (_SAME_COMMIT_FANOUT_WINDOW if same_commit else _FANOUT_WINDOW).ns
 
 
 def is_single_fanout(results: Sequence[HistoryEntry]) -> bool:
-    """Return whether all these results of a cluster belong to a single fan-out."""
+    """Return whether all these results come from one CI pipeline that fanned out to clusters, judging by their times."""
     return all(is_same_fanout(one, results[0]) for one in results)
 
 
 def is_throwaway_cluster(entry: HistoryEntry, history: HistoryReader, query: ResultQuery) -> bool:
-    """Return whether an entry's cluster seems single-use: it is new, and so was the previous fan-out's last one.
+    """Return whether a result's cluster seems to have been created for a single CI pipeline and then discarded.
 
-    ``query`` selects the results to consider.
+    That is assumed if the cluster has no results from other pipelines, and the same is true of the previous pipeline's last
+    cluster. ``query`` selects the results to consider.
     """
     if not is_single_fanout([entry, *history.results(restrict_to_cluster(cluster_of(entry), query))]):
         return False
@@ -93,9 +97,10 @@ def cluster_series(entry: HistoryEntry, results: Sequence[_Result]) -> Sequence[
 
 
 def deciding_result(results: Sequence[PastScenario]) -> PastScenario | None:
-    """Return the newest valid result, or a failure of the same build that is still another cluster's latest result.
+    """Return the result that represents a scenario's current state across clusters, or None if none is valid.
 
-    ``results`` are newest first.
+    That is the newest valid result, unless the same build failed in another cluster and that is still the cluster's latest
+    result. ``results`` are newest first.
     """
     latest: dict[str, PastScenario] = {}
     for result in results:

@@ -74,9 +74,10 @@ def prune_invocations(history: History, expired: Iterable[RetentionDecision]) ->
 
 
 def find_expired_deliveries(history: History, rules: RetentionRules) -> tuple[DeliveryRecord, ...]:
-    """Return the delivery records that no longer need to be kept.
+    """Return the notification delivery records that are old enough to be pruned from the history.
 
-    These are old superseded records, and whole threads with nothing pending and no activity for as long as failures are kept.
+    These are old superseded records, and whole message threads with nothing pending and no activity for as long as failures are
+    kept.
     """
     now = history.clock.wall_ns()
     every = history.deliveries()
@@ -91,9 +92,9 @@ def find_expired_deliveries(history: History, rules: RetentionRules) -> tuple[De
 
 
 def remove_deliveries(history: History, old: Iterable[DeliveryRecord]) -> int:
-    """Delete these delivery records and the earlier states of all others, and return the number of files removed.
+    """Delete these notification delivery records, and the files with earlier states of all others.
 
-    A record that is pulled again is not sent again, because it is settled.
+    Returns the number of files removed. A record that is pulled again is not sent again, because it is settled.
     """
     going = [{"gone": one.key} for one in old]
     with history.database.writing() as connection:
@@ -109,7 +110,10 @@ def remove_deliveries(history: History, old: Iterable[DeliveryRecord]) -> int:
 
 
 def _remove_unused_files(history: History) -> int:
-    """Remove unreferenced documents and pruned or superseded bundles and logs, and return their number."""
+    """Delete the history's unreferenced reports, and the evidence and log archives that were pruned or superseded.
+
+    Returns the number of files deleted.
+    """
     bundles = history.bundles()
     pruned = history.pruned_invocations() - bundles.keys()
     needed = _referenced_documents(history)
@@ -141,14 +145,14 @@ def _remove_if_unreferenced(history: History, names: Sequence[str]) -> int:
 
 
 def _referenced_documents(history: History) -> frozenset[str]:
-    """Return the file names of all derived documents that the index refers to."""
+    """Return the file names of all stored reports, such as ``verdict.json``, that the history's index refers to."""
     return frozenset(f"sha256/{row['digest'][:2]}/{row['digest'][2:]}" for row in history.documents())
 
 
 def _is_superseded(history: History, name: str, newest: str) -> bool:
-    """Return whether the indexed bundle ``newest`` contains all the evidence of another bundle.
+    """Return whether the indexed evidence archive ``newest`` contains everything in the archive ``name``.
 
-    A bundle with a later state is not superseded, because a writer may be importing it right now.
+    An archive with a later state is not superseded, because a writer may be importing it right now.
     """
     return name != newest and is_continuation(
         unpack_bundle(name, history.store.read(name)), unpack_bundle(newest, history.store.read(newest))

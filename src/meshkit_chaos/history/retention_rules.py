@@ -71,7 +71,7 @@ def decide_retention(
 
 
 def _subject_keep_reason(invocation: PastInvocation, rules: RetentionRules) -> str:
-    """Return the reason to keep an invocation because of its subject labels, or an empty string."""
+    """Return why an invocation must not be pruned because of its build labels, or an empty string."""
     for key, value in rules.keep_subjects.items():
         if key in invocation.subject and value in ("", invocation.subject[key]):
             return f"its subject has {key}={invocation.subject[key]}"
@@ -104,7 +104,10 @@ def _baseline_keep_reasons(
 
 
 def _persistent_clusters(invocations: Sequence[PastInvocation]) -> dict[str, str]:
-    """Map invocation ids to their cluster, leaving out single-use clusters, which would prevent all pruning."""
+    """Map invocation ids to the cluster in which they ran, for keeping the last results of each cluster when pruning.
+
+    Clusters that were used by only one CI pipeline are left out, because they would prevent all pruning.
+    """
     return {
         one.invocation: name
         for name, own in group_by_cluster(invocations).items()

@@ -69,10 +69,12 @@ def _encode_fields(past: PastInvocation | PastScenario | PastRun | PastObjective
 
 
 def invocation_from_row(row: Row) -> PastInvocation:
+    """Build an invocation from its row in the ``invocations`` table."""
     return PastInvocation(**_decode_fields(row, PastInvocation))
 
 
 def run_from_row(row: Row, objectives: Iterable[Row]) -> PastRun:
+    """Build a past run from its row in the ``runs`` table and the rows of its objectives."""
     outcomes = tuple(PastObjective(**_decode_fields(one, PastObjective)) for one in objectives)
     return PastRun(**_decode_fields(row, PastRun), objectives=outcomes)
 

@@ -36,25 +36,25 @@ class Mark(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
 
 
 def is_mark(name: str) -> bool:
-    """Return whether a file name is that of an invalidation mark."""
+    """Return whether a file name is that of a record that marks a run as invalid or as valid again."""
     return _NAME.fullmatch(name) is not None
 
 
 def parse_mark_id(name: str) -> str | None:
-    """Return the ULID in a mark's file name, or None if it is not such a name."""
+    """Return the ULID in the file name of a run invalidation record, or None if it is not such a name."""
     found = _NAME.fullmatch(name)
     return found[1] if found else None
 
 
 def encode_mark(mark: Mark) -> tuple[str, bytes]:
-    """Return the file name and bytes of an invalidation mark."""
+    """Return the file name and bytes of a record that marks a run as invalid or as valid again."""
     data = encode(mark)
     year, month = format_iso(mark.at)[:7].split("-")
     return f"marks/{year}/{month}/{mark.mark}-{digest(data)[:16]}.json", data
 
 
 def read_mark(name: str, data: bytes) -> Mark:
-    """Decode and validate an invalidation mark file. Raises HistoryProblem."""
+    """Decode and validate a stored file that marks a run as invalid or as valid again. Raises HistoryProblem."""
     found = _NAME.fullmatch(name)
     if found is None or len(data) > _MAX_BYTES or digest(data)[:16] != found[2]:
         raise HistoryProblem(

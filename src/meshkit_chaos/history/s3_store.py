@@ -39,9 +39,11 @@ class BucketStore:
 
     @property
     def where(self) -> str:
+        """The ``s3://`` URL of the store, for messages."""
         return self._url
 
     def names(self, below: str = "") -> frozenset[str]:
+        """Return the names of the files in the S3 bucket, or only of those in the directory ``below``."""
         import obstore  # noqa: PLC0415  # optional dependency
 
         with self._told("listed"):
@@ -49,6 +51,7 @@ class BucketStore:
             return frozenset(item["path"] for page in pages for item in page if is_safe_name(item["path"]))
 
     def read(self, name: str) -> bytes:
+        """Download a file from the S3 bucket. Raises HistoryProblem if it is missing or too large."""
         import obstore  # noqa: PLC0415  # optional dependency
 
         with self._told(f"read ({name})"):
@@ -57,6 +60,7 @@ class BucketStore:
             return bytes(answer.bytes())
 
     def add(self, files: Mapping[str, bytes]) -> int:
+        """Upload the files that the S3 bucket lacks, and return how many were uploaded."""
         return sum(self._retry(self._add, name, data) for name, data in sorted(files.items()))
 
     def _add(self, name: str, data: bytes) -> bool:
@@ -75,6 +79,7 @@ class BucketStore:
         return True
 
     def _exists(self, name: str) -> bool:
+        """Return whether a file exists in the S3 bucket. Any error counts as false."""
         try:
             with self._told("asked"):
                 self._store.head(name)

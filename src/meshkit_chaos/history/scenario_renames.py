@@ -79,7 +79,10 @@ def apply_current_ids(results: tuple[PastScenario, ...], names: dict[str, str]) 
 
 
 def without_renames(reader: OverviewReader) -> OverviewReader:
-    """Return the reader behind a renaming view, because the gate decides by the ids that the results recorded."""
+    """Return the underlying history reader if ``reader`` is a view that maps former scenario ids to current ones.
+
+    The gate needs it, because it decides by the ids that the results recorded.
+    """
     return reader.behind if isinstance(reader, RenamingReader) else reader
 
 
@@ -95,37 +98,44 @@ class RenamingReader(OverviewReader):
         return current_ids(self.behind.known())
 
     def known(self) -> tuple[PastScenario, ...]:
+        """Return the newest result of every scenario without its runs, leaving out ids that have since been renamed."""
         names = self._current_ids
         return tuple(one for one in self.behind.known() if one.scenario not in names)
 
     def results(self, query: ResultQuery) -> tuple[PastScenario, ...]:
+        """Return the results that match a query under current scenario ids, including those from before a rename."""
         return query_with_current_ids(self.behind, query)
 
     def newest(self, count: int, *, before: int | None = None) -> tuple[PastInvocation, ...]:
+        """Return at most ``count`` invocations, newest first, with their scenarios under current ids."""
         return _rename_announced(self.behind.newest(count, before=before), self._current_ids)
 
     def invocations(self, *, since: int | None = None, before: int | None = None) -> tuple[PastInvocation, ...]:
         return _rename_announced(self.behind.invocations(since=since, before=before), self._current_ids)
 
     def pruned_failures(self) -> tuple[PastScenario, ...]:
+        """Return the failed results whose evidence was pruned from the history, under current scenario ids."""
         return apply_current_ids(self.behind.pruned_failures(), self._current_ids)
 
     def invocation_times(self) -> tuple[int, ...]:
         return self.behind.invocation_times()
 
     def cells(self, invocations: Sequence[str]) -> tuple[ResultCell, ...]:
+        """Return a summary, for a cell of an overview table, of every result of these invocations, under current ids."""
         names, found = self._current_ids, self.behind.cells(invocations)
         if not names:
             return found
         return tuple(structs.replace(one, scenario=names[one.scenario]) if one.scenario in names else one for one in found)
 
     def executables(self, invocations: Sequence[str]) -> tuple[DeployedExecutable, ...]:
+        """Return each executable that these invocations deployed, once per invocation, newest first."""
         return self.behind.executables(invocations)
 
     def results_without_runs(self, invocation: str) -> tuple[PastScenario, ...]:
         return apply_current_ids(self.behind.results_without_runs(invocation), self._current_ids)
 
     def invocation(self, name: str) -> tuple[PastInvocation, tuple[PastScenario, ...]] | None:
+        """Return one invocation with all its results under current scenario ids, or None if it is unknown."""
         found, names = self.behind.invocation(name), self._current_ids
         return None if found is None else (_rename_announced(found[:1], names)[0], apply_current_ids(found[1], names))
 
@@ -134,7 +144,7 @@ class RenamingReader(OverviewReader):
 
 
 def _rename_announced(invocations: tuple[PastInvocation, ...], names: dict[str, str]) -> tuple[PastInvocation, ...]:
-    """Return invocations with their announced scenario ids replaced by the current ones."""
+    """Return invocations with the ids of the scenarios that they planned to run replaced by the current ids in ``names``."""
     return tuple(
         structs.replace(one, announced=tuple(dict.fromkeys(names.get(name, name) for name in one.announced)))
         if not names.keys().isdisjoint(one.announced)

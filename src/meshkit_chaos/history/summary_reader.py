@@ -37,6 +37,7 @@ class DatabaseOverview(IndexReader, OverviewReader):
     _database: Database
 
     def newest(self, count: int, *, before: int | None = None) -> tuple[PastInvocation, ...]:
+        """Return at most ``count`` invocations that started before the time ``before``, newest first."""
         query = sa.select(invocations).order_by(invocations.c.at.desc(), invocations.c.invocation.desc()).limit(count)
         query = query if before is None else query.where(invocations.c.at < before)
         with self._database.reading() as connection:
@@ -47,6 +48,7 @@ class DatabaseOverview(IndexReader, OverviewReader):
             return tuple(connection.execute(sa.select(invocations.c.at).order_by(invocations.c.at.desc())).scalars())
 
     def executables(self, invocations: Sequence[str]) -> tuple[DeployedExecutable, ...]:
+        """Return each executable that these invocations deployed, once per invocation, newest first."""
         with self._database.reading() as connection:
             found = [
                 row for names in _batches(invocations) for row in connection.execute(_select_executables(names)).mappings()
@@ -55,6 +57,7 @@ class DatabaseOverview(IndexReader, OverviewReader):
         return tuple(sorted(unique.values(), key=lambda one: (one.at, one.invocation, one.name), reverse=True))
 
     def cells(self, invocations: Sequence[str]) -> tuple[ResultCell, ...]:
+        """Return a short summary, for a cell of an overview table, of every scenario result of these invocations."""
         with self._database.reading() as connection:
             return tuple(cell for names in _batches(invocations) for cell in _load_cells(connection, names))
 
@@ -90,6 +93,7 @@ def _decode_executables(row: dict[str, Any]) -> Iterator[DeployedExecutable]:
 
 
 def _batches(names: Sequence[str]) -> Iterator[Sequence[str]]:
+    """Split names into batches that are small enough for one SQL IN list."""
     for start in range(0, len(names), _BATCH_SIZE):
         yield names[start : start + _BATCH_SIZE]
 
@@ -108,7 +112,7 @@ _CELL_COLUMNS: Final = (
 
 
 def _load_cells(connection: Connection, invocation_ids: Sequence[str]) -> Iterator[ResultCell]:
-    """Yield a table cell for each result of these invocations."""
+    """Query the index for a short summary of each scenario result of these invocations, for an overview table's cells."""
     selected = results.c.invocation.in_(invocation_ids)
     run_query = sa.select(runs.c.result, _SIMULATED, runs.c.faults != "[]").join(results, results.c.result == runs.c.result)
     ran = connection.execute(run_query.where(selected)).all()
@@ -159,7 +163,10 @@ def _load_cells(connection: Connection, invocation_ids: Sequence[str]) -> Iterat
 
 
 def _observation_only_results(connection: Connection, without_fault: AbstractSet[int]) -> frozenset[int]:
-    """Return the ids in ``without_fault`` of the results that measured no time either, as in ``PastScenario.watched``."""
+    """Return the ids of the results whose runs only observed the system: no fault took effect, and no time was measured.
+
+    ``without_fault`` holds the ids of the results in which no fault took effect. This matches ``PastScenario.watched``.
+    """
     every, timed = sorted(without_fault), set[int]()
     for start in range(0, len(every), _BATCH_SIZE):
         query = sa.select(runs.c.result).distinct().join(objectives, objectives.c.run == runs.c.run)
@@ -169,7 +176,10 @@ def _observation_only_results(connection: Connection, without_fault: AbstractSet
 
 
 def _widest_windows(connection: Connection, invocation_ids: Sequence[str], run_counts: Mapping[int, int]) -> dict[int, int]:
-    """Return the widest injection window of each result in ns, by result id, if it is known. See ``injection_window``."""
+    """Return, by result id, the longest period in ns within which a result's runs randomised their injection time.
+
+    Results for which it is unknown are left out. ``run_counts`` is the number of runs of each result. See ``injection_window``.
+    """
     if not schema_info.is_readable(connection, "strikes"):
         return {}
     width = sa.func.coalesce(strikes.c.spread, FIXED_OFFSET)

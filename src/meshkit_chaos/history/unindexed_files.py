@@ -14,9 +14,9 @@ from meshkit_chaos.history.run_invalidations import parse_mark_id
 
 
 def unindexed_bundles(index: IndexReader, store: Store) -> list[str]:
-    """Return the names of the stored bundles that the index lacks, newest first. Raises HistoryProblem.
+    """Return the names of the stored evidence archives that the history's index lacks, newest first.
 
-    Pruned invocations, and earlier states of indexed ones, are left out.
+    Pruned invocations, and earlier states of indexed ones, are left out. Raises HistoryProblem.
     """
     stored, known = store.names("runs"), index.bundles()
     others = list(filter(None, map(parse_bundle_name, sorted(stored.difference(known.values()), reverse=True))))
@@ -29,13 +29,13 @@ def unindexed_bundles(index: IndexReader, store: Store) -> list[str]:
 
 
 def unindexed_marks(index: IndexReader, store: Store) -> list[str]:
-    """Return the names of the stored invalidation marks that the index lacks. Raises HistoryProblem."""
+    """Return the names of the stored run invalidation records that the history's index lacks. Raises HistoryProblem."""
     stored, known = store.names("marks"), index.mark_ids()
     return sorted(name for name in stored if (mark := parse_mark_id(name)) and mark not in known)
 
 
 def _is_contained_in(indexed: str | None, name: str, store: Store) -> bool:
-    """Return whether the indexed bundle contains all the evidence of the bundle ``name``."""
+    """Return whether the evidence archive ``indexed`` contains everything that is in the archive ``name``."""
     try:
         return indexed is not None and is_continuation(
             unpack_bundle(name, store.read(name)), unpack_bundle(indexed, store.read(indexed))

@@ -47,9 +47,10 @@ class Increase(NamedTuple):
 
 
 class ReadTiming(NamedTuple):
-    """The earliest and latest time at which a request reached a member, and how long the response ``took``, in ns.
+    """The earliest and latest time at which a scrape reached a member, and how long the response ``took``, in ns.
 
-    A member that becomes slower may read its counters later, so a change of ``took`` makes the length of a step uncertain.
+    A member that becomes slower may read its counters later, so a change of ``took`` makes the time between two samples
+    uncertain.
     """
 
     earliest: int
@@ -60,7 +61,11 @@ class ReadTiming(NamedTuple):
 def recent_increases(
     amount: float, earlier: ReadTiming, later: ReadTiming, before: tuple[Increase, ...], *, every: int
 ) -> tuple[Increase, ...]:
-    """Return the increase between two reads, followed by those ``before`` if it covers less than ``every`` ns."""
+    """Return a counter's recent increases, newest first, starting with ``amount`` between two scrapes.
+
+    ``earlier`` and ``later`` give the timing of those scrapes. The ``previous`` increases are kept only if the new one covers
+    less than the sampling interval of ``every`` ns.
+    """
     slower = later.took - earlier.took
     shortest = max(0, later.earliest - earlier.latest + min(0, slower)) / every
     longest = (later.latest - earlier.earliest + max(0, slower)) / every
@@ -85,10 +90,11 @@ def bound_per_interval(recent: tuple[Increase, ...]) -> IntervalBounds:
 
 
 def bound_staggered_sum(series: Sequence[tuple[int, tuple[Increase, ...], float]], *, every: int) -> StaggeredBounds | None:
-    """Return bounds on the total increase of series that were scraped at different times; None if they are in step.
+    """Return bounds on the total increase of counters that were scraped at different times; None if scraped together.
 
-    Each item holds a series' sample time, its recent increases, and the increase before the newest. The interval is that of the
-    member scraped longest ago. In that interval, a member scraped later rose by an amount between its last two increases.
+    Each item of ``series`` holds a counter's sample time, its recent increases, and the increase before the newest. The total
+    refers to the last scrape interval (``every`` ns) of the member scraped longest ago. In that interval, a member scraped
+    later rose by an amount between its last two increases.
     """
     together = min((sampled for sampled, _, _ in series), default=0) + _JITTER * every
     if all(sampled <= together for sampled, _, _ in series):

@@ -53,9 +53,10 @@ _Spans = tuple[tuple[int, int], ...]
 
 
 class CounterSpan(Struct, frozen=True, kw_only=True):
-    """The counters' total increase between two rounds. If it is unknown, ``increase`` is None and ``reason`` is set.
+    """The total increase of an indicator's counters between two scrape rounds.
 
-    ``doubt`` is why the true increase may be larger. ``rose`` holds the time ranges in which the increase can have happened.
+    If it is unknown, ``increase`` is None and ``reason`` is set. ``doubt`` is why the true increase may be larger. ``rose``
+    holds the time ranges in which the increase can have happened.
     """
 
     tick: int
@@ -70,7 +71,10 @@ class CounterSpan(Struct, frozen=True, kw_only=True):
 
 
 class _Step(Struct, frozen=True):
-    """The increase of one series between its last two samples. ``recent`` adds earlier ones to fill one interval."""
+    """The increase of one counter series between its last two samples.
+
+    ``doubt`` is why it is uncertain, or empty. ``recent`` adds earlier increases to fill one sampling interval.
+    """
 
     rise: float
     doubt: str
@@ -95,7 +99,7 @@ class _SeriesState(Struct, frozen=True):
 
 
 class _RoundCounters(Struct, frozen=True):
-    """The counter values of one round by series, or the ``reason`` why they are unknown.
+    """The counter values of one scrape round by series, or the ``reason`` why they are unknown.
 
     ``held`` names the members that a fault made unavailable, and ``lack`` describes an expected counter that is missing.
     """
@@ -108,9 +112,10 @@ class _RoundCounters(Struct, frozen=True):
 
 
 class CounterTracker:
-    """A tracker of counter increases from round to round, oldest first. ``every`` is the interval in ns.
+    """Tracks how much a query's counters increase from one scrape round to the next, oldest round first.
 
-    Without ``exports``, a counter that disappears although its member responds is ignored.
+    ``every`` is the scrape interval in ns. ``exports`` detects counters that disappear although their member responds; without
+    it, they are ignored.
     """
 
     def __init__(self, evaluator: Evaluator, exports: ExportTracker | None, *, every: int) -> None:
@@ -121,7 +126,7 @@ class CounterTracker:
         self._selections = {selection: one.offset_ns for one, selection in evaluator.selections.items()}
 
     def at(self, storage: Storage, a_round: Round, facts: JournalFacts, *, since: int) -> CounterSpan | None:
-        """Process the next round, and return the increase since the previous one; None for the first round.
+        """Process the next scrape round, and return the counters' increase since the previous one; None for the first.
 
         ``since`` is the earliest time that the round's values can be from.
         """
@@ -158,7 +163,10 @@ class CounterTracker:
         }
 
     def _is_continuous(self, labels: Labels, later: _RoundCounters, facts: JournalFacts) -> bool:
-        """Return whether a series was present in the previous round, and no undetected restart has ended since."""
+        """Return whether a counter series continues from the previous scrape round, without a possible hidden reset.
+
+        It must have been present in that round, and no fault may have restarted its member unnoticed since.
+        """
         if self._earlier is None or labels not in self._earlier.values:
             return False
         last, end = self._last[labels], later.round.end
@@ -171,7 +179,7 @@ class CounterTracker:
     def _compute_step(
         self, labels: Labels, later: _RoundCounters, facts: JournalFacts, read: ReadTiming, *, continuous: bool
     ) -> _Step | None:
-        """Return the increase of one series since its previous sample; None if there is nothing to compare with."""
+        """Return the increase of one counter series since its previous sample; None if there is nothing to compare with."""
         earlier, last = self._earlier, self._last.get(labels)
         if earlier is None or (earlier.reason and last is None):
             return None
@@ -222,7 +230,10 @@ def _counting_periods(member: str, since: int, until: int, windows: tuple[FaultW
 
 
 def _read_counters(storage: Storage, evaluator: Evaluator, a_round: Round, windows: tuple[FaultWindow, ...]) -> _RoundCounters:
-    """Evaluate the counter query in one round, and return the values by series or the reason why they are unknown."""
+    """Evaluate a counter query for one scrape round, and return the values by series or why they are unknown.
+
+    ``windows`` are the periods of the run's faults, which explain why a member may be absent.
+    """
     unavailable = expected_absent_members(windows, a_round)
     if reason := explain_incomplete_round(a_round, unavailable):
         return _RoundCounters(a_round, {}, reason, unavailable)
@@ -247,7 +258,7 @@ def _read_counters(storage: Storage, evaluator: Evaluator, a_round: Round, windo
 
 
 def _build_span(earlier: _RoundCounters, later: _RoundCounters, steps: list[_Step]) -> CounterSpan:
-    """Sum the increases of all series between two rounds, and collect the reasons why the sum may be too low."""
+    """Sum the increases of all counter series between two scrape rounds, and collect why the sum may be too low."""
     start, end = earlier.round.start, later.round.end
     if reason := later.reason or earlier.reason:
         return CounterSpan(tick=later.round.tick, start=start, end=end, increase=None, reason=reason)
@@ -279,9 +290,10 @@ def _series_increase(
     *,
     continuous: bool,
 ) -> tuple[float, str]:
-    """Return how much one series rose since it was last seen, and why that is uncertain (empty if it is not).
+    """Return how much a counter series rose since it was last seen, and why that is uncertain (empty if it is not).
 
-    ``continuous`` is true if the series was present in the previous round.
+    ``continuous`` is true if the series was present in the previous scrape round. ``windows`` are the periods of the run's
+    faults, which may explain a reset.
     """
     if last is None:
         return value, ""  # counters are often created with their first event

@@ -19,7 +19,10 @@ _Target = dict[str, str]
 
 
 class DuplicateTargets:
-    """A detector of duplicate scrape targets for one query. It remembers them, because a fault may stop one."""
+    """Detects several Prometheus scrape targets that have the same member name and that one query would mix up.
+
+    It remembers them, because a fault may stop one.
+    """
 
     def __init__(self, evaluator: Evaluator) -> None:
         self._evaluator = evaluator
@@ -30,7 +33,10 @@ class DuplicateTargets:
         self._reason = ""
 
     def reason(self, storage: Storage, at_ns: int) -> str:
-        """Describe which targets the query mixes up and how to select one; empty if there are none."""
+        """Describe which scrape targets with the same member name the query mixes up, and how to select one.
+
+        Return an empty string if there are none.
+        """
         if self._reason:
             return self._reason
         self._find_concurrent(storage.named("up"), at_ns)
@@ -60,7 +66,7 @@ class DuplicateTargets:
             self._concurrent.append((_target_labels(first), _target_labels(second)))
 
     def _find_conflicts(self, selected: dict[Selector, list[Labels]]) -> Iterator[str]:
-        """Yield a message for each pair of concurrent targets that a selector can read from both."""
+        """Yield a message for each pair of scrape targets with the same member name that one PromQL selector can both read."""
         for first, second in self._concurrent:
             for selector, series in selected.items():
                 members = _members_supplied_by(series, first) & _members_supplied_by(series, second)

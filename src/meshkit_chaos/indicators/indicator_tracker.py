@@ -43,7 +43,9 @@ _MAX_MISSED_ROUNDS: Final = 3
 
 
 class IndicatorPoint(Struct, frozen=True, kw_only=True):
-    """An indicator's state in one round or, for an event indicator, since the previous round.
+    """An indicator's value and its good, bad or unknown state in one scrape or probe round.
+
+    For an indicator that counts events, it covers the time since the previous round.
 
     Times are monotonic ns. ``tick`` is when the round was due, and ``end`` is when its last response arrived. ``start`` is when
     its first request was sent, or that of the previous round for an event indicator, or of the other sources' rounds if the
@@ -65,23 +67,26 @@ class IndicatorPoint(Struct, frozen=True, kw_only=True):
 
 
 def drop_lost_points(points: Sequence[IndicatorPoint]) -> Sequence[IndicatorPoint]:
-    """Remove the baseline points at which the probe itself failed. If fewer than two remain, keep all to show why."""
+    """Remove an indicator's baseline samples that are unknown because the probe itself could not run.
+
+    If fewer than two would remain, keep all of them to show why.
+    """
     kept = [point for point in points if not point.lost]
     return kept if len(kept) >= 2 else points
 
 
 class RoundStorage(Storage, Protocol):
-    """A store of sampled series that also lists the rounds of each source."""
+    """A store of sampled time series that also lists when each source was scraped or probed (its rounds)."""
 
     def rounds_of(self, source: str) -> Sequence[Round]:
-        """Return the rounds of a source so far, oldest first."""
+        """Return the sampling rounds so far of a source, which is the metrics scrape or a named probe, oldest first."""
         ...
 
 
 class IndicatorTracker:
-    """A stateful evaluator of one indicator. Pass it each round of its ``source`` once, oldest first.
+    """Evaluates one indicator (SLI) as good, bad or unknown for each scrape or probe round.
 
-    ``probes`` holds all probes of the run by name.
+    It keeps state, so pass it each round of its ``source`` once, oldest first. ``probes`` holds all probes of the run by name.
     """
 
     def __init__(self, indicator: Indicator, probes: Mapping[str, Probe]) -> None:
@@ -101,11 +106,14 @@ class IndicatorTracker:
 
     @property
     def sources(self) -> tuple[str, ...]:
-        """All sources that the query reads, starting with the one whose rounds are evaluated."""
+        """The names of the scrape and probes that the indicator's query reads, starting with the one that sets its schedule."""
         return (self.source, *self._other_sources)
 
     def at(self, storage: RoundStorage, a_round: Round, facts: JournalFacts) -> IndicatorPoint | None:
-        """Return the indicator's state in the next round; None for a counter's first round, which has no predecessor."""
+        """Evaluate the indicator for the next scrape or probe round, and return its value and state.
+
+        Return None for a counter's first round, which has no predecessor.
+        """
         if self._parse_error:
             return unknown_point(a_round, self._parse_error)
         if self._round_evaluator is None:
@@ -130,7 +138,10 @@ class IndicatorTracker:
         return replace(point, start=min(point.start, *starts))
 
     def _check_other_sources(self, last_rounds: Mapping[str, Round | None], a_round: Round, facts: JournalFacts) -> str:
-        """Return why another source of the query is unusable (its last round is missing, old or incomplete), or ""."""
+        """Return why one of the additional probes that the indicator's query reads is unusable, or an empty string.
+
+        A probe is unusable if its latest results in ``last_rounds`` are missing, old or incomplete.
+        """
         for source, last in last_rounds.items():
             if last is None:
                 return f"no sample from {source!r} yet"
@@ -143,9 +154,9 @@ class IndicatorTracker:
 
 
 class _RoundEvaluator:
-    """The checks and the state that are needed to evaluate one indicator from round to round.
+    """Evaluates one indicator for each scrape or probe round, with the checks for missing or outdated data.
 
-    For a finished record, one check that no series disappears can replace a check in every round.
+    For a finished run, one check that no series disappears can replace a check in every round.
     """
 
     def __init__(
@@ -178,7 +189,10 @@ class _RoundEvaluator:
         self._since = first.start
 
     def at(self, storage: Storage, a_round: Round, facts: JournalFacts) -> IndicatorPoint | None:
-        """Return the indicator's state in a round, starting at the earliest time that its values can be from."""
+        """Return the indicator's good, bad or unknown result for a scrape or probe round.
+
+        The result's start is the earliest time that its values can be from. Return None for a counter's first round.
+        """
         oldest, too_old = self._sample_age.find_oldest(storage, a_round, facts)
         before, self._since = self._since, min(oldest, self._rule_age.since(storage, a_round, facts))
         if too_old := too_old or self._rule_age.find_doubt(storage, a_round, facts):
@@ -192,7 +206,10 @@ class _RoundEvaluator:
         return None if span is None else _classify_span(replace(span, start=before), self._indicator.band)
 
     def _evaluate_state(self, storage: Storage, a_round: Round, facts: JournalFacts) -> IndicatorPoint:
-        """Evaluate a state indicator in one round. The result is unknown if missing data could change it."""
+        """Evaluate an indicator of a current state, not of counted events, for one scrape or probe round.
+
+        The result is unknown if missing data could change it.
+        """
         unavailable = expected_absent_members(facts.windows, a_round) if a_round.failed else frozenset()
         missing = self._exports.describe_missing(storage, a_round, facts) if self._exports is not None else ""
         incomplete = explain_incomplete_round(a_round, unavailable)
@@ -217,18 +234,24 @@ class _RoundEvaluator:
         return _make_point(a_round, found)
 
     def _can_trust_firing(self, a_round: Round) -> bool:
-        """Return whether the round's only flaw is failed scrapes, and the alert does not depend on the missing data."""
+        """Return whether a firing alert can be believed although the scrape round is incomplete.
+
+        That is so if failed scrapes are the round's only flaw, and the alert does not depend on the missing data.
+        """
         return self._trust_firing and not explain_incomplete_round(a_round, frozenset(a_round.failed))
 
     def _assess(self, assessor: Assessor, *, storage: Storage, tick: int, facts: JournalFacts) -> Assessment:
-        """Assess the indicator at ``tick``, with corrections if PromQL could overlook evidence in the record."""
+        """Evaluate the indicator as good, bad or unknown at the time ``tick``.
+
+        The inputs are corrected if PromQL could overlook recorded evidence, such as a counter increase during a gap.
+        """
         if self._may_hide:
             return assess_with_corrections(assessor, storage, tick, facts, skip_missing=self._indicator.missing == "skip")
         return assessor.at(storage, tick)
 
 
 def _make_point(a_round: Round, assessment: Assessment) -> IndicatorPoint:
-    """Combine a round's times and an assessment into an ``IndicatorPoint``."""
+    """Build an indicator's result for a scrape or probe round from the round's times and the assessed value and state."""
     reason = assessment.reason or (describe_failed_checks(a_round) if assessment.state == "bad" else "")
     return IndicatorPoint(
         tick=a_round.tick, start=a_round.start, end=a_round.end, value=assessment.value, state=assessment.state, reason=reason
@@ -236,7 +259,7 @@ def _make_point(a_round: Round, assessment: Assessment) -> IndicatorPoint:
 
 
 def unknown_point(a_round: Round, reason: str) -> IndicatorPoint:
-    """Return an ``IndicatorPoint`` that marks a round as unknown for the given reason."""
+    """Return an indicator's result for a scrape or probe round as unknown (neither good nor bad), with the reason."""
     lost = a_round.source != SCRAPE and bool(a_round.failed)
     return IndicatorPoint(
         tick=a_round.tick, start=a_round.start, end=a_round.end, value=None, state="unknown", reason=reason, lost=lost
@@ -244,7 +267,10 @@ def unknown_point(a_round: Round, reason: str) -> IndicatorPoint:
 
 
 def _classify_span(span: CounterSpan, band: Band) -> IndicatorPoint:
-    """Compare a counter's increase with the threshold: bad only if that is certain, good only if no more is possible."""
+    """Classify a counter's increase between two scrapes as good, bad or unknown against the threshold ``band``.
+
+    It is bad only if that is certain, and good only if the true increase cannot be larger.
+    """
     state = band.assess(span.increase)
     reason = span.reason if state == "unknown" else ""
     if state != "unknown" and span.doubt and not _exceeds_threshold(span.increase or 0, band):
@@ -259,7 +285,10 @@ def _classify_span(span: CounterSpan, band: Band) -> IndicatorPoint:
 
 
 def _holds_for_one_interval(span: CounterSpan, band: Band) -> bool:
-    """Return whether a span's state also holds for exactly one interval, which is what the threshold refers to."""
+    """Return whether a counter's increase stays equally good or bad when scaled to exactly one sampling interval.
+
+    The threshold ``band`` refers to one interval, but samples may be late or missing.
+    """
     least, mean, most = span.per_interval
     if band.assess(span.increase) == "good":
         return band.assess(least) == band.assess(most) == "good"
@@ -267,9 +296,9 @@ def _holds_for_one_interval(span: CounterSpan, band: Band) -> bool:
 
 
 def _holds_despite_staggering(span: CounterSpan, band: Band) -> bool:
-    """Return whether a span's state holds although the members were scraped at different times.
+    """Return whether a counter increase is certainly good or bad although the members were scraped at different times.
 
-    When load moves from one member to another, such scrapes count it twice or not at all.
+    ``band`` is the threshold. When load moves from one member to another, such scrapes count it twice or not at all.
     """
     if span.staggered is None or _exceeds_threshold(
         span.staggered.alone or math.ulp(0), band
@@ -281,12 +310,12 @@ def _holds_despite_staggering(span: CounterSpan, band: Band) -> bool:
 
 
 def _exceeds_threshold(increase: float, band: Band) -> bool:
-    """Return whether an increase is bad, and any larger one would be too."""
+    """Return whether a counter's increase violates the threshold ``band``, and any larger increase would too."""
     return band.assess(increase) == "bad" and (band.assess(0) == "good" or increase > band.value)
 
 
 def _last_round_before(rounds: Sequence[Round], end: int) -> Round | None:
-    """Return the last round that finished before the time ``end``, if any."""
+    """Return the last scrape or probe round that finished before the time ``end``, if any."""
     index = bisect_right(rounds, end, key=lambda one: one.tick)
     while index and rounds[index - 1].end >= end:
         index -= 1
@@ -302,18 +331,18 @@ class _TruncatedSeries(NamedTuple):
 
 
 class _TruncatedStorage:
-    """A view of a storage that hides the samples of other sources' rounds that had not finished yet."""
+    """A view of a time series store that hides samples from probe rounds that had not finished at the evaluated time."""
 
     def __init__(self, storage: Storage, last_rounds: Mapping[str, Round | None], probes: Mapping[str, Probe]) -> None:
         self._storage, self._probes = storage, probes
         self._last = {source: last.tick for source, last in last_rounds.items() if last is not None}
 
     def named(self, name: str) -> Sequence[SeriesLike]:
-        """Return the series of a metric, each truncated to its source's last finished round."""
+        """Return the series of a metric, each cut off after the last finished round of the probe that produced it."""
         return [self._truncate(series) for series in self._storage.named(name)]
 
     def _truncate(self, series: SeriesLike) -> SeriesLike:
-        """Return a series without the samples after its source's last finished round."""
+        """Return a series without the samples after the last finished round of the probe that produced it."""
         last = self._last.get(source_of_series(series.labels, self._probes))
         if last is None or not series.times or series.times[-1] <= last:
             return series

@@ -30,9 +30,10 @@ _AGGREGATES: Final[dict[str, Callable[[Sequence[float]], float]]] = {"max": max,
 
 
 def value_despite_missing_results(indicator: Indicator, storage: Storage, a_round: Round) -> float | None:
-    """Return a probe indicator's value if the missing members' results could not change its state, else None.
+    """Return a probe indicator's value if the members without a result could not change whether it is good, else None.
 
-    This applies only to the queries that a probe's ``need`` option generates.
+    This applies only to the ``min``, ``max`` or ``avg`` queries over ``probe_success`` that a probe's ``need`` option
+    generates.
     """
     need = _NEED_QUERY.fullmatch(indicator.query)
     if need is None or need[2] != a_round.source or a_round.doubt:
@@ -51,14 +52,20 @@ def describe_failed_checks(a_round: Round) -> str:
 
 
 class DurationBounds:
-    """A check of whether uncertainty in probe durations, which include stalls and end at the timeout, changes a state."""
+    """Checks whether an indicator over probe latencies would be judged differently within the measurement's error.
+
+    A measured duration may include stalls of the runner, and is cut off at the probe's timeout.
+    """
 
     def __init__(self, indicator: Indicator, settings: EvaluationSettings) -> None:
         queries = {name: parse(indicator.query.replace(PROBE_DURATION, name)) for name in _DOUBTS}
         self._assessors = {name: Assessor(indicator, Evaluator(query, settings)) for name, query in queries.items()}
 
     def find_doubt(self, storage: Storage, tick: int, state: Goodness) -> str:
-        """Return why ``state`` is uncertain if a bound of the probe's duration gives another state; otherwise ""."""
+        """Return why the indicator's good or bad ``state`` at ``tick`` is uncertain, or an empty string if it is not.
+
+        It is uncertain if the lowest or highest possible probe latency gives the opposite state.
+        """
         for name, assessor in self._assessors.items():
             if storage.named(name) and assessor.at(storage, tick).state not in {state, "unknown"}:
                 return _DOUBTS[name]

@@ -43,9 +43,10 @@ def may_need_corrections(query: Query) -> bool:
 def assess_with_corrections(
     assessor: Assessor, storage: Storage, at_ns: int, facts: JournalFacts, *, skip_missing: bool
 ) -> Assessment:
-    """Assess as Prometheus would, except that overlooked evidence turns good into bad (if certain) or unknown.
+    """Evaluate an indicator as Prometheus would, but do not call it good if PromQL overlooks recorded evidence.
 
-    With ``skip_missing``, series are expected to come and go, so the first value of a new one may have been counted long ago.
+    Such evidence, like a counter increase during a gap, turns good into bad (if certain) or unknown. With ``skip_missing``,
+    series are expected to come and go, so the first value of a new one may have been counted long ago.
     """
     lowest = _Corrections(storage, facts, unbounded=False)
     low = assessor.at(storage, at_ns, lowest)
@@ -62,7 +63,10 @@ def assess_with_corrections(
 
 
 class _Corrections:
-    """The corrections for one evaluation. ``counter`` and ``quantile`` describe the first correction of each kind."""
+    """Corrects what PromQL overlooks in one query evaluation: missed counter increases and quantiles in ``+Inf``.
+
+    ``counter`` and ``quantile`` describe the first correction of each kind.
+    """
 
     def __init__(self, storage: Storage, facts: JournalFacts, *, unbounded: bool) -> None:
         self._storage, self._facts, self._unbounded = storage, facts, unbounded
@@ -84,7 +88,10 @@ class _Corrections:
         return absent_at is not None
 
     def correct_window(self, function: str, series: SeriesLike, window: Window) -> Window:
-        """Prepend the previous value to a window that starts with a new series, or at the end of a gap."""
+        """Prepend a counter's previous value to a PromQL range that starts with a new series, or at the end of a gap.
+
+        Without it, a range ``function`` such as ``increase()`` would miss that first rise.
+        """
         counter = function in _COUNTER_FUNCTIONS or (function in _AFFECTED and _is_named_like_counter(series))
         if not (counter or function in _CHANGE_COUNTS):
             return window
@@ -140,7 +147,10 @@ class _Corrections:
         return max((time for time in scrapes if time is not None), default=None)
 
     def _record_correction(self, series: SeriesLike, previous_ns: int, index: int, description: str) -> None:
-        """Remember the first counter correction, and whether the time of the increase is known well enough to be certain."""
+        """Remember the first counter increase that Prometheus would miss, and whether its time is known precisely enough.
+
+        The increase happened between ``previous_ns`` and the series' sample at ``index``.
+        """
         self.counter = self.counter or f"{format_labels(series.labels)} {description}, which Prometheus does not count"
         now = series.times[index]
         unavailable = label(series.labels, "member") in unavailable_during(self._facts.windows, previous_ns, now)

@@ -51,7 +51,7 @@ def _matches_scraped_series(selector: Selector) -> bool:
 
 
 def primary_source(query: Query, *, default: str, probes: Mapping[str, Probe]) -> str:
-    """Return the source in whose rounds a query is evaluated.
+    """Return the name of the source (the scrape or a probe) on whose schedule a PromQL query is evaluated.
 
     That is ``scrape`` if the query reads scraped series. Otherwise it is ``default``, the source that the indicator names,
     unless the query reads only other probes. In that case it is the most frequent of them.

@@ -58,7 +58,10 @@ class _Gap(NamedTuple):
 
 @dataclass
 class _SourceGaps:
-    """The gaps in the rounds of one source. ``late`` holds the ticks whose samples were read well after that time."""
+    """The periods in which one source (the scrape or a probe) has no reliable samples.
+
+    ``every`` is its sampling interval in ns. ``late`` holds the scheduled times whose samples were read well after that time.
+    """
 
     every: int
     gaps: list[_Gap] = field(default_factory=list)
@@ -67,7 +70,7 @@ class _SourceGaps:
     last: Round | None = None
 
     def add(self, a_round: Round, facts: JournalFacts) -> None:
-        """Record the gaps that a round reveals: skipped rounds, late reads and failed scrapes."""
+        """Record the sampling gaps that a new scrape or probe round reveals: skipped rounds, late reads and failed scrapes."""
         tick, before, self.last = a_round.tick, self.last, a_round
         self.first_tick = tick if self.first_tick is None else self.first_tick
         # Behind a Prometheus, rounds go on for a while without new samples. Only their starts show that.
@@ -90,7 +93,10 @@ class _SourceGaps:
 
 
 def find_lookbacks(node: Node, outer: int = 0) -> Iterator[tuple[Selector, int]]:
-    """Yield each selector that reads past samples, with how far back it reads in ns."""
+    """Yield each selector in a PromQL expression that reads past samples, with how far back it reads in ns.
+
+    ``enclosing_ns`` is how far back the subqueries around ``node`` already reach.
+    """
     if isinstance(node, Selector | Subquery):
         outer += (node.range_ns or 0) + max(node.offset_ns, 0)
     if isinstance(node, Selector) and outer:
@@ -100,9 +106,9 @@ def find_lookbacks(node: Node, outer: int = 0) -> Iterator[tuple[Selector, int]]
 
 
 class RangeGaps:
-    """A tracker of sampling gaps in one query's ranges, which checks whether they could change its result.
+    """Tracks sampling gaps within the range selectors of one PromQL query, and checks if they could change its result.
 
-    ``intervals`` maps each source that the query reads to its sampling interval in ns.
+    ``intervals`` maps each source that the query reads (the scrape or a probe) to its sampling interval in ns.
     """
 
     def __init__(
@@ -126,7 +132,10 @@ class RangeGaps:
         self._plain = evaluator.selections
 
     def record_gaps(self, rounds_of: Callable[[str], Sequence[Round]], current: Round, facts: JournalFacts) -> None:
-        """Record the gaps in all rounds that had finished when the current round did."""
+        """Record the sampling gaps in all scrape and probe rounds that had finished when the ``current`` round did.
+
+        ``rounds_of`` returns the rounds of a source by its name.
+        """
         for name, source in self._sources.items():
             rounds = rounds_of(name)
             first = 0 if source.last is None else bisect_right(rounds, source.last.tick, key=lambda a_round: a_round.tick)
@@ -139,7 +148,10 @@ class RangeGaps:
     def find_doubt(
         self, assessment: Assessment, storage: Storage, tick: int, facts: JournalFacts, assess: Callable[[Assessor], Assessment]
     ) -> str:
-        """Return why missing samples make the assessment at ``tick`` unreliable, or an empty string."""
+        """Return why missing samples make an indicator's good or bad result at ``tick`` unreliable, or an empty string.
+
+        ``assess`` evaluates the indicator again, which is done with the gaps filled by extreme values.
+        """
         if (
             facts.had_a_past
             and tick > facts.baseline[1]
@@ -151,9 +163,10 @@ class RangeGaps:
     def _depends_on_time_before_run(
         self, assessment: Assessment, storage: Storage, tick: int, facts: JournalFacts, assess: Callable[[Assessor], Assessment]
     ) -> bool:
-        """Return whether values from before sampling began could change the assessment.
+        """Return whether unknown values from before sampling began could change whether an indicator is good or bad.
 
-        Only a Prometheus knows what a system did before the run. A counter was at least zero then.
+        This matters if a query's range reaches back that far. Only a Prometheus knows what a system did before the run. A
+        counter was at least zero then.
         """
         lows = {selector: self._plain[selector].matching_series(storage) for selector in self._lookback}
         unseen = [
@@ -184,7 +197,7 @@ class RangeGaps:
         return start < source.first_tick - source.every
 
     def _straddles_threshold(self, values: Sequence[float | None], assessment: Assessment) -> bool:
-        """Return whether the assessment is bad, but the possible values lie on both sides of the threshold.
+        """Return whether an indicator was judged bad although its possible ``values`` lie on both sides of the threshold.
 
         Too low and too high are both bad for ``==`` and ``between``, but the true value may lie in between.
         """
@@ -194,7 +207,7 @@ class RangeGaps:
     def _gaps_could_change_state(
         self, assessment: Assessment, storage: Storage, tick: int, facts: JournalFacts, assess: Callable[[Assessor], Assessment]
     ) -> bool:
-        """Return whether the missing samples could give a different state than the assessment at ``tick``."""
+        """Return whether the samples missing from a query's range could change whether the indicator is good at ``tick``."""
         oldest = tick - max(self._lookback.values())
         gaps = [gap for source in self._sources.values() for gap in source.since(oldest)]
         if not gaps:
@@ -260,9 +273,9 @@ class _FilledSelection(Selection):
 
 
 def _extreme_combinations(selectors: Sequence[Selector]) -> set[frozenset[Selector]]:
-    """Return the sets of selectors that get their highest values together, while the others get their lowest.
+    """Return the combinations of PromQL selectors to try at their highest possible values, with the rest at their lowest.
 
-    A ratio is highest with one side high and the other low.
+    This finds a query's extreme results when samples are missing: a ratio is highest with one side high and the other low.
     """
     all_selectors = frozenset(selectors)
     alone = [frozenset({selector}) for selector in selectors]
@@ -272,7 +285,10 @@ def _extreme_combinations(selectors: Sequence[Selector]) -> set[frozenset[Select
 def _fill_gaps(
     series: SeriesLike, source: _SourceGaps, facts: JournalFacts, span: tuple[int, int], *, counter: bool
 ) -> list[SeriesLike]:
-    """Return three copies of a series in a span, with its missing samples at their lowest, interpolated and highest."""
+    """Return three copies of a series within ``span``, with its missing samples filled by different guesses.
+
+    The copies use the lowest possible, the interpolated and the highest possible values.
+    """
     member, name, every = label(series.labels, "member"), label(series.labels, "__name__"), source.every
     late = source.late if counter else frozenset[int]()  # a late read includes later increments
     missing: dict[int, tuple[float, float, float]] = {}

@@ -28,9 +28,9 @@ _SCRAPE_DURATION: Final = "scrape_duration_seconds"
 
 
 class RuleAge:
-    """A tracker of how old the data behind one query's recording rules is. Pass it each round once, oldest first.
+    """Tracks how old the scrapes are from which the Prometheus recording rules in one query were computed.
 
-    Direct scrapes have no recording rules.
+    Pass it each scrape round once, oldest first. The built-in scraping has no recording rules.
     """
 
     def __init__(self, evaluator: Evaluator, source: str) -> None:
@@ -44,7 +44,10 @@ class RuleAge:
         self._multi_job_series: list[SeriesLike] = []
 
     def since(self, storage: Storage, a_round: Round, facts: JournalFacts) -> int:
-        """Return the earliest time that a round's values can be from. A second job may scrape a member less often."""
+        """Return the earliest time that the query's values in a scrape round can be from.
+
+        A recording rule's value is computed from earlier scrapes, and a second job may scrape a member less often.
+        """
         every = facts.server_interval(self._source)
         if every is None:
             return a_round.start
@@ -61,9 +64,10 @@ class RuleAge:
         return min([a_round.start, *scraped, *evaluated])
 
     def find_doubt(self, storage: Storage, a_round: Round, facts: JournalFacts) -> str:
-        """Return why a series may wrongly appear present or absent, or "". Call ``oldest_data_time`` first.
+        """Return why a recording rule's series may wrongly appear present or absent in a scrape round, or an empty string.
 
-        A rule that is named like a member's own metric is recorded as ended at the member's next scrape.
+        Call ``since`` for the round first. A rule that is named like a member's own metric is recorded as ended at the member's
+        next scrape.
         """
         every = facts.server_interval(self._source) or 0
         if every and a_round.failed and scrape_overran(storage, a_round.tick, every):
@@ -121,7 +125,10 @@ def _latest_sample_times(all_series: Iterable[SeriesLike], tick: int) -> list[in
 
 
 def _empty_evaluation_times(all_series: Iterable[SeriesLike], tick: int) -> Iterator[int]:
-    """For each rule series that has ended, yield the earliest time of the last evaluation, which wrote no sample."""
+    """For each recording rule's series that has ended, yield the earliest possible time of the rule's last evaluation.
+
+    That evaluation wrote no sample, so its time is estimated from ``tick`` and the rule's interval.
+    """
     for series in all_series:
         end = bisect_right(series.times, tick)
         of_rule = is_rule_metric(label(series.labels, "__name__")) or not label(series.labels, "member")
@@ -130,7 +137,7 @@ def _empty_evaluation_times(all_series: Iterable[SeriesLike], tick: int) -> Iter
 
 
 def _is_between_scrapes(series: SeriesLike, ups: Sequence[SeriesLike]) -> bool:
-    """Return whether a series starts at a time that no ``up`` sample has, which shows that it was not scraped."""
+    """Return whether a series starts at a time without an ``up`` sample, so that a rule wrote it and not a scrape."""
     if not series.times or not ups:
         return False
     first = series.times[0]
@@ -148,10 +155,10 @@ def _is_prematurely_stale(series: SeriesLike, tick: int, every: int) -> bool:
 
 
 def _is_overdue(series: SeriesLike, tick: int, every: int, *, baseline_end: int) -> bool:
-    """Return whether a rule series has missed an evaluation.
+    """Return whether the series of a Prometheus recording rule lacks a sample that was due by the time ``tick``.
 
     Raw samples have no staleness markers, so the end of a series is detected late. A single sample shows no spacing, which
-    matters only for a series that a fault may have started, such as a short alert.
+    matters only for a series that a fault may have started after ``baseline_end``, such as a short alert.
     """
     end = bisect_right(series.times, tick)
     if not end or is_stale(series.values[end - 1]):
@@ -164,10 +171,11 @@ def _is_overdue(series: SeriesLike, tick: int, every: int, *, baseline_end: int)
 
 
 def _oldest_input_scrape(storage: Storage, at_ns: int, every: int) -> int:
-    """Return the oldest of the members' latest scrapes at a time, or one interval earlier if there is none.
+    """Return the time of the oldest scrape that a recording rule evaluated at ``at_ns`` may have used.
 
-    After a stall or a restart, Prometheus evaluates rules on earlier scrapes, however old they are. A target is ignored only if
-    the others have been scraped several times without it.
+    That is the oldest of the members' latest scrapes, or one interval (``every``) earlier if there is none. After a stall or a
+    restart, Prometheus evaluates rules on earlier scrapes, however old they are. A target is ignored only if the others have
+    been scraped several times without it.
     """
     scrapes = [recent for series in storage.named(_UP) if (recent := last_sample_times(series, at_ns, _MAX_MISSED_SCRAPES))]
     since = max((times[0] for times in scrapes if len(times) == _MAX_MISSED_SCRAPES), default=0)

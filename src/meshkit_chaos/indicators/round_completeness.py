@@ -18,7 +18,7 @@ _POSSIBLE_TIMEOUT_CAUSES: Final = ("no whole answer within", "its scrape failed 
 
 
 def is_active_during(window: FaultWindow, start: int, end: int) -> bool:
-    """Return whether a fault was active at any time from ``start`` to ``end``, from its intent to its finished revert."""
+    """Return whether a fault was active at any time from ``start`` to ``end``, counting its injection and its revert."""
     return window.intended <= end and (window.reverted is None or window.reverted >= start)
 
 
@@ -33,7 +33,7 @@ def unavailable_during(windows: tuple[FaultWindow, ...], start: int, end: int) -
 
 
 def expected_absent_members(windows: tuple[FaultWindow, ...], a_round: Round) -> frozenset[str]:
-    """Return the members whose lack of a response in a round is explained by a fault.
+    """Return the members whose failure to answer in a scrape round is explained by an active fault.
 
     A member that times out under a stress fault, such as CPU pressure, does not count. It may still be the leader, or be
     unhealthy.
@@ -46,10 +46,10 @@ def expected_absent_members(windows: tuple[FaultWindow, ...], a_round: Round) ->
 
 
 def explain_incomplete_round(a_round: Round, unavailable: frozenset[str]) -> str:
-    """Return why a round is no evidence, or "": its source flagged it, or a member that should respond did not.
+    """Return why a scrape or probe round is too incomplete to evaluate, or an empty string if it is usable.
 
-    Every member counts, whichever series the query reads, because the missing member may be the one that violates the
-    threshold.
+    Either its source flagged it as unreliable, or a member that is not expected to be ``unavailable`` did not respond. Every
+    member counts, whichever series the query reads, because the missing member may be the one that violates the threshold.
     """
     if a_round.doubt or not a_round.failed:
         return a_round.doubt
@@ -86,11 +86,11 @@ def restarted_during(windows: tuple[FaultWindow, ...], start: int, end: int) -> 
 
 
 class ExportTracker:
-    """A check that members still export the metrics they did in the baseline. Pass it each round once, oldest first.
+    """Checks that members still export the metrics that they exported before the first fault (in the baseline).
 
-    A member that omits a metric is treated like one that does not respond, because it may be the one that violates the
-    threshold. Metrics that first appear after the baseline are not required. ``continuous`` skips the check when no series ever
-    disappears.
+    Pass it each scrape round once, oldest first. A member that omits a metric is treated like one that does not respond,
+    because it may be the one that violates the threshold. Metrics that first appear after the baseline are not required.
+    ``continuous`` skips the check when no series ever disappears.
     """
 
     def __init__(self, evaluator: Evaluator, *, continuous: bool) -> None:
@@ -98,7 +98,10 @@ class ExportTracker:
         self._expected: set[Export] = set()
 
     def describe_missing(self, storage: Storage, a_round: Round, facts: JournalFacts) -> str:
-        """Describe the baseline metrics that responding members no longer export in this round; empty if none."""
+        """Describe the metrics that responding members exported before the first fault but not in this scrape round.
+
+        Return an empty string if there are none.
+        """
         begun, ended = facts.baseline
         if self._continuous or a_round.start < begun or a_round.doubt:
             return ""

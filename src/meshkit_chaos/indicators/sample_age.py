@@ -17,7 +17,10 @@ _ALWAYS_USABLE_NS: Final = 2 * 10**9
 
 
 class SampleAge:
-    """A check of the exporters' own timestamps on one query's samples. ``sampling_began`` is the first round's start."""
+    """Checks whether the samples that one query reads are too old, according to their exporters' own timestamps.
+
+    ``sampling_began`` is when the run's first scrape started.
+    """
 
     def __init__(self, evaluator: Evaluator, *, sampling_began: int) -> None:
         self._evaluator, self._began = evaluator, sampling_began

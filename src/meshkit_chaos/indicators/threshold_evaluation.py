@@ -31,7 +31,10 @@ class Assessment(Struct, frozen=True):
 
 
 class Assessor:
-    """An evaluator of one indicator's state. The value of an alert is the number of series that it returns."""
+    """Evaluates one indicator (SLI) as good, bad or unknown at a time, from its PromQL query or alert expression.
+
+    The value of an alert is the number of series that it returns.
+    """
 
     def __init__(self, indicator: Indicator, evaluator: Evaluator) -> None:
         self._indicator, self._evaluator = indicator, evaluator
@@ -79,7 +82,7 @@ class Assessor:
         return list(filter(None, causes))
 
     def _has_partial_data(self, storage: Storage, at_ns: int, corrections: Corrections | None) -> bool:
-        """Return whether the only gaps are series that do not exist, while some other series of the query does."""
+        """Return whether some of the query's selectors match no current series, while all the others have enough samples."""
         evaluator = self._evaluator
         absent = {
             selector

@@ -61,14 +61,20 @@ class WriterChanged(Event, frozen=True, kw_only=True, tag="writer.changed"):
 
 
 class WatchdogStarted(Event, frozen=True, kw_only=True, tag="watchdog.started"):
+    """The watchdog process, which rolls back the run if the runner dies or hangs, was started."""
+
     pid: int
 
 
 class WatchdogDied(Event, frozen=True, kw_only=True, tag="watchdog.died"):
+    """The watchdog process died, so it can no longer roll back the run if the runner crashes."""
+
     pid: int
 
 
 class PhaseEntered(Event, frozen=True, kw_only=True, tag="phase.entered"):
+    """The run entered a new phase, such as its baseline or the injection of a fault."""
+
     phase: PhaseName
 
 
@@ -173,7 +179,7 @@ class AdjustIntended(Event, frozen=True, kw_only=True, tag="adjust.intended"):
 
 
 class AdjustDone(Event, frozen=True, kw_only=True, tag="adjust.done"):
-    """All actions of a ramp step were acknowledged."""
+    """A parameter of an active fault was changed by one step of its ``ramp``, and all actions for that were acknowledged."""
 
     node: str
 
@@ -281,7 +287,7 @@ class RollbackFinished(Event, frozen=True, kw_only=True, tag="rollback.finished"
 
 
 class EnvironmentVerified(Event, frozen=True, kw_only=True, tag="environment.verified"):
-    """The members' fingerprints were compared with those taken before the first fault."""
+    """The state of the members after the rollback was compared with their state before the first fault."""
 
     clean: bool
     differences: tuple[str, ...]

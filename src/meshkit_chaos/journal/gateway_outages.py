@@ -14,9 +14,10 @@ NOTED_WITHIN_NS: Final = 3 * 10**9
 
 
 def find_gateway_outages(record: Record) -> tuple[ExcusedPeriod, ...]:
-    """Return an excused period for each gateway outage, which lasts until the end of the run.
+    """Return a period for each outage of the gateway, the server through which the members are reached.
 
-    The outage may have taken members down too, or kept a fault active for longer than planned.
+    Bad samples in these periods are not blamed on the system under test. Each lasts until the end of the run, because the
+    outage may have taken members down too, or kept a fault active for longer than planned.
     """
     return tuple(
         ExcusedPeriod(start=entry.t - NOTED_WITHIN_NS, end=record.entries[-1].t, reason=event.message)

@@ -105,12 +105,12 @@ def phase_spans(record: Record) -> tuple[PhaseSpan, ...]:
 
 
 class FaultWindow(Struct, frozen=True, kw_only=True):
-    """The timeline of one injection, from its intent to the end of its revert. A time is None if it was not reached.
+    """The timeline of one fault injection, from its start to the end of its revert. A time is None if it was not reached.
 
-    ``intended`` and ``injected``: when the injection's lever calls began and were acknowledged. ``revert_intended`` and
-    ``reverted``: the same for the revert. A lever that starts a member returns only once the member is ready, so ``acted`` and
-    ``undone`` are when its process was running; the estimator's origin ends there. ``restarts``: the injection itself restarts
-    its members. ``starting``: the earliest time at which they can have started. ``seqs``: the journal entries of this
+    ``intended`` and ``injected``: when the injection's actions began and were acknowledged. ``revert_intended`` and
+    ``reverted``: the same for the revert. An action that starts a member returns only once the member is ready, so ``acted``
+    and ``undone`` are when its process was running; recovery times are measured from there. ``restarts``: the injection itself
+    restarts its members. ``starting``: the earliest time at which they can have started. ``seqs``: the journal entries of this
     injection.
     """
 
@@ -143,11 +143,12 @@ class FaultWindow(Struct, frozen=True, kw_only=True):
 
 
 def fault_windows(record: Record) -> tuple[FaultWindow, ...]:
-    """Return the timeline of every injection that was intended, in order of intent. The result is cached."""
+    """Return the injection and revert times of every fault that a run began to inject, in order. The result is cached."""
     return record.cached("fault windows", lambda: _build_fault_windows(record))
 
 
 def _build_fault_windows(record: Record) -> tuple[FaultWindow, ...]:
+    """Build the timeline of each fault injection and its revert from a run's journal entries."""
     windows: dict[str, FaultWindow] = {}
     for entry in record.entries:
         update_fault_windows(windows, entry)
@@ -155,7 +156,10 @@ def _build_fault_windows(record: Record) -> tuple[FaultWindow, ...]:
 
 
 def update_fault_windows(windows: dict[str, FaultWindow], entry: ev.Entry) -> bool:
-    """Apply a journal entry to the fault windows in place, and return whether the entry concerned a fault."""
+    """Update the timelines of a run's fault injections in place with one journal entry.
+
+    ``windows`` holds the timelines by plan node. Return whether the entry concerned a fault.
+    """
     match entry.event:
         case ev.FaultIntended() as intent:
             windows[intent.node] = _open_window(intent, entry.t)
@@ -171,7 +175,7 @@ def update_fault_windows(windows: dict[str, FaultWindow], entry: ev.Entry) -> bo
 
 
 def _open_window(intent: ev.FaultIntended, t: int) -> FaultWindow:
-    """Create the fault window for an intent that was recorded at time ``t``."""
+    """Start the timeline of a fault injection from the event that announced it at time ``t``."""
     return FaultWindow(
         node=intent.node,
         fault=intent.fault,
@@ -187,9 +191,9 @@ _WindowEvent = ev.FaultInjected | ev.FaultFailed | ev.RevertIntended | ev.Revert
 
 
 def _apply_event(window: FaultWindow, event: _WindowEvent, t: int) -> FaultWindow:
-    """Return a fault window updated with a later event.
+    """Return a fault injection's timeline, updated with a later event about its injection or revert at time ``t``.
 
-    Of several reverts, the first intent and the last success count.
+    Of several revert attempts, the first start and the last success count.
     """
     match event:
         case ev.FaultInjected():

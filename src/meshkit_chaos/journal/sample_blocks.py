@@ -32,7 +32,10 @@ MAX_UNPACKED_BYTES: Final = 64 * 2**20
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Block:
-    """The rounds and samples of one flush. Every series has at least one sample, and strictly increasing times."""
+    """The scrape rounds and samples that are written to disk together, in one flush of a run's samples.
+
+    Every series has at least one sample, and strictly increasing times.
+    """
 
     rounds: tuple[Round, ...]
     series: tuple[Series, ...]
@@ -174,7 +177,7 @@ def _decode_series(encoded: _EncodedSeries) -> Series:
 
 
 def _check_rounds(rounds: Sequence[Round]) -> None:
-    """Raise JournalDamaged if a round has inconsistent times, or the rounds of a source are out of order."""
+    """Raise JournalDamaged if a scrape or probe round has inconsistent times, or a source's rounds are out of order."""
     last: dict[str, int] = {}
     for round_ in rounds:
         if not max(round_.tick, round_.start) <= round_.end:

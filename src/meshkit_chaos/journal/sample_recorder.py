@@ -52,10 +52,10 @@ class GrowingSeries:
 
 
 class _RowBuffer:
-    """Buffers rows for the series of one header, because appending many rows at once is cheaper.
+    """Buffers rows of samples for a fixed set of time series, because appending many rows at once is cheaper.
 
-    ``_newest`` is the time of the last sample of all these series, or None if one was appended to in another way. So one
-    comparison shows that time advances for a whole row.
+    A row holds one value for each series. ``_newest`` is the time of the last sample of all these series, or None if one was
+    appended to in another way. So one comparison shows that time advances for a whole row.
     """
 
     __slots__ = ("_newest", "_times", "_values", "series")
@@ -102,7 +102,7 @@ class _RowBuffer:
 
 
 class Recorder:
-    """An append-only, in-memory store of all rounds and samples of a run."""
+    """An append-only, in-memory store of a run's metric samples, and of the scrape and probe rounds that took them."""
 
     def __init__(self) -> None:
         self._series: dict[Labels, GrowingSeries] = {}
@@ -117,7 +117,7 @@ class Recorder:
         self._buffered: dict[Header, _RowBuffer] = {}
 
     def add(self, round_: Round, samples: MemberSamples) -> None:
-        """Record one round whose samples all have its tick as their time.
+        """Record one scrape or probe round, and give all its samples the round's scheduled time as their timestamp.
 
         A member whose scrape failed may only have synthetic samples, such as ``up`` 0.
         """
@@ -129,9 +129,9 @@ class Recorder:
         self.add_timed(round_, timed)
 
     def add_timed(self, round_: Round, samples: Mapping[str, TimedSamples]) -> None:
-        """Record one round whose samples have their own timestamps, all later than those of the previous round.
+        """Record one scrape round whose samples have their own timestamps, all later than those of the previous round.
 
-        A member that is not listed keeps its series. A table also contains the samples of later rounds.
+        A member that is not listed keeps its series. Samples that are given as a ``Table`` also include those of later rounds.
         """
         past = self._rounds.setdefault(round_.source, [])
         if past and round_.tick <= past[-1].tick:
@@ -157,7 +157,7 @@ class Recorder:
         self._unflushed.append(round_)
 
     def _open_buffer(self, header: Header) -> _RowBuffer:
-        """Return the row buffer of a header, and mark its series as changed since the last block."""
+        """Return the sample buffer for the series that ``header`` lists, and mark them for the next write to disk."""
         columns = self._buffered[header] = self._columns.get(header) or self._create_buffer(header)
         if columns not in self._touched_columns:
             self._touched_columns.add(columns)
@@ -165,7 +165,7 @@ class Recorder:
         return columns
 
     def _create_buffer(self, header: Header) -> _RowBuffer:
-        """Create and cache the row buffer of a header. The cache is cleared when it is full."""
+        """Create and cache the sample buffer for the series that ``header`` lists. The cache is cleared when it is full."""
         if len(self._columns) >= MAX_CACHED_HEADERS:
             self._columns.clear()
         columns = self._columns[header] = _RowBuffer(tuple(map(self._get_or_create_series, header.labels)))
@@ -202,16 +202,16 @@ class Recorder:
         return self._by_name.get(name, ()) if name else tuple(self._series.values())
 
     def rounds_of(self, source: str) -> Sequence[Round]:
-        """Return every round of one source so far, oldest first."""
+        """Return every sampling round so far of one source (the scrape or a named probe), oldest first."""
         return self._rounds.get(source, ())
 
     @property
     def sources(self) -> tuple[str, ...]:
-        """The names of the sources that have recorded rounds."""
+        """The names of the sources, such as the scrape and each probe, that have recorded samples."""
         return tuple(self._rounds)
 
     def take_block(self) -> Block | None:
-        """Return a block of everything recorded since the last call, or None if there was no round."""
+        """Return all samples recorded since the last call as one block to write to disk, or None if nothing was sampled."""
         if not self._unflushed:
             return None
         self._flush_buffers()

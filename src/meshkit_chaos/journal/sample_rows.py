@@ -18,7 +18,10 @@ from meshkit_chaos.promql.series import Labels, label
 
 
 class Header:
-    """The label sets of the series in a row, in the order of their values. ``names`` holds their metric names."""
+    """The column headers of a table of metric samples: the label set of each series, in the order of a row's values.
+
+    ``names`` holds their metric names.
+    """
 
     __slots__ = ("_indices", "labels", "names")
 
@@ -36,7 +39,7 @@ class Header:
 
 
 class Row(Struct, frozen=True, gc=False):
-    """The values of a header's series at one time, in ns."""
+    """The values of several time series at one time, in ns. ``header`` holds the labels of those series."""
 
     time: int
     header: Header
@@ -53,7 +56,10 @@ def columns_to_rows(header: Header, times: Sequence[int], columns: Collection[Se
 
 
 class Table(Struct, frozen=True, gc=False):
-    """Many rows of one header without an object for each: their increasing times, and their values in row order."""
+    """The samples of several time series at many times, stored compactly without an object for each row.
+
+    ``header`` holds the labels of the series, ``times`` the increasing timestamps, and ``values`` the values in row order.
+    """
 
     header: Header
     times: array[int]
@@ -65,10 +71,10 @@ class Table(Struct, frozen=True, gc=False):
 
 
 class TimedSamples(Struct, frozen=True, gc=False):
-    """One member's samples in one round, as rows in time order. No series has two samples at the same time.
+    """One member's timestamped samples from one scrape round, as rows in time order.
 
-    ``at``: when missing series were seen to be gone. ``present``: the headers that still exist, with or without a new sample;
-    None means exactly those with a new sample.
+    No series has two samples at the same time. ``at``: when missing series were seen to be gone. ``present``: the groups of
+    series (headers) that still exist, with or without a new sample; None means exactly those with a new sample.
     """
 
     rows: Sequence[Row] | Table
@@ -87,7 +93,7 @@ class TimedSamples(Struct, frozen=True, gc=False):
 
     @property
     def headers(self) -> list[Header]:
-        """The headers of the rows."""
+        """The header of each row of samples, which holds the labels of the row's series."""
         return [self.rows.header] if isinstance(self.rows, Table) else [row.header for row in self.rows]
 
     @property
@@ -103,7 +109,7 @@ MAX_CACHED_HEADERS: Final = 4_096
 
 
 class HeaderCache:
-    """Interns one header for each tuple of label sets. The cache is cleared when it is full."""
+    """A cache that shares one ``Header`` object among all sample rows with the same series. It is cleared when full."""
 
     def __init__(self) -> None:
         self._known: dict[tuple[Labels, ...], Header] = {}

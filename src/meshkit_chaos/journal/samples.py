@@ -42,13 +42,13 @@ class Round(Struct, frozen=True, kw_only=True):
 
 @dataclass(frozen=True, slots=True)
 class Samples:
-    """All samples of a run: the rounds by source, oldest first, and the series by metric name."""
+    """All metric samples of a run: the series by metric name, and the scrape and probe rounds by source, oldest first."""
 
     rounds: Mapping[str, tuple[Round, ...]] = field(default_factory=dict)
     series: Mapping[str, tuple[Series, ...]] = field(default_factory=dict)
 
     def rounds_of(self, source: str) -> Sequence[Round]:
-        """Return the rounds of one source, oldest first."""
+        """Return the sampling rounds of one source (the scrape or a named probe), oldest first."""
         return self.rounds.get(source, ())
 
     def named(self, name: str) -> Sequence[Series]:

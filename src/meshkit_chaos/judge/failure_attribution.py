@@ -35,7 +35,10 @@ def fisher_p_value(failures: int, runs: int, *, control_failures: int, control_r
 
 
 def attribute_failures(runs: Sequence[Verdict], controls: Sequence[Verdict]) -> tuple[Blame, ...]:
-    """Determine for each failed objective whether the fault caused it. Return nothing if there are no control runs."""
+    """Determine for each failed objective whether the fault caused it, by comparing with control runs without faults.
+
+    Return nothing if there are no control runs.
+    """
     if not controls:
         return ()
     failed = dict.fromkeys(name for run in runs for name, verdict in objective_verdicts(run).items() if verdict == "fail")
@@ -43,7 +46,7 @@ def attribute_failures(runs: Sequence[Verdict], controls: Sequence[Verdict]) -> 
 
 
 def annotate_with_blame(run: Verdict, blames: Sequence[Blame]) -> Verdict:
-    """Return the run's verdict with the attribution appended to the finding of each failed objective."""
+    """Return a run's verdict in which each failed objective's explanation also states whether the fault caused it."""
     sentences = {blame.objective: blame.sentence for blame in blames}
     if not sentences:
         return run
@@ -66,7 +69,10 @@ def _count_failures(objective: str, runs: Sequence[Verdict]) -> tuple[int, int]:
 
 
 def _attribute_failure(objective: str, faulted: tuple[int, int], control: tuple[int, int]) -> Blame:
-    """Attribute one objective's failures, given the (failures, runs) counts with and without the fault."""
+    """Decide whether the fault or the system itself caused one objective's failures, or that this is unclear.
+
+    ``faulted`` and ``control`` are the (failures, runs) counts with and without the fault.
+    """
     (failures, runs), (control_failures, control_runs) = faulted, control
     counts = f"{failures} of {format_count(runs, 'run')} with the fault failed, {control_failures} of {control_runs} without it"
     source: FailureSource

@@ -26,7 +26,10 @@ def is_fault_free(record: Record) -> bool:
 
 
 def judge_fault_free_run(record: Record) -> Iterator[Finding]:
-    """Yield a finding on how long the system was observed without faults. It is inconclusive if no wait began."""
+    """Yield a finding on how long the system was observed in a scenario without faults.
+
+    It is inconclusive if the run ended before its observation period began.
+    """
     spans = find_phase_spans(record, "hold")
     evidence = tuple(span.seq for span in spans)
     if spans:
@@ -37,7 +40,10 @@ def judge_fault_free_run(record: Record) -> Iterator[Finding]:
 
 
 def judge_control_run(record: Record) -> Iterator[Finding]:
-    """Yield a finding that lists the faults that a control run left out. It is inconclusive if it reached none."""
+    """Yield a finding that lists the faults that a control run (a copy of a run without its faults) left out.
+
+    It is inconclusive if the run ended before the time of the first fault.
+    """
     windows = find_injections(record)
     evidence = tuple(seq for window in windows for seq in window.seqs)
     if windows:

@@ -36,9 +36,10 @@ _HINT: Final = "run again when the machine is less busy, or on a larger machine;
 
 
 def excuse_shortages(record: Record, scenario: Scenario, result: Finding, rejudge: Callable[[Record], Finding]) -> Finding:
-    """Make a failure inconclusive if it rests on samples from a resource shortage or a gateway outage.
+    """Make a failed objective inconclusive if it failed only while the test machine was short of resources.
 
-    ``rejudge`` evaluates the same objective on a record in which those periods are excused.
+    The same applies while the gateway to the members was unreachable. ``rejudge`` evaluates the same objective on a record in
+    which the bad samples of those periods count as unknown.
     """
     periods, unreachable = (find_shortages(record), find_gateway_outages(record)) if result.verdict == "fail" else ((), ())
     if not periods and not unreachable:
@@ -59,9 +60,9 @@ def excuse_shortages(record: Record, scenario: Scenario, result: Finding, rejudg
 
 
 def judge_machine_resources(record: Record, findings: Iterable[Finding]) -> Iterator[Finding]:
-    """Yield a finding on whether the machine had enough resources, or nothing if the record has no data on that.
+    """Yield a finding on whether the test machine had enough CPU, memory and disk, or nothing if that was not recorded.
 
-    It is inconclusive if a shortage or a late runner may explain undecided ``findings``.
+    It is inconclusive if a shortage, or delays in the runner process, may explain undecided ``findings``.
     """
     rounds, periods = record.samples.rounds_of(MACHINE), find_shortages(record)
     if not periods and (rounds or record.first(ev.RunnerStalled)) and (late := describe_lateness(record)):

@@ -47,7 +47,7 @@ _WAITS_CAUSED: Final[Mapping[LeverName, tuple[Resource, ...]]] = {
     "limit-io": ("disk",),
     "fill-disk": ("disk",),
 }
-"""The resources that a limited member waits for, by lever.
+"""The resources that a member waits for while a fault limits it, by the name of the fault's action (lever).
 
 The kernel counts that like any other wait, and reclaimed pages are read from disk again.
 """
@@ -110,7 +110,7 @@ def _merge_shortages(record: Record) -> Iterator[Shortage]:
 
 
 def _limited_resources(record: Record, usage: MachineUsage) -> frozenset[Resource]:
-    """Return the resources that a fault made members wait for during a measuring interval."""
+    """Return the resources that an injected fault, such as a CPU limit, made members wait for during an interval."""
     return frozenset(
         resource
         for window in fault_windows(record)

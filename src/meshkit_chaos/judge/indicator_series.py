@@ -26,7 +26,10 @@ _VALUE: Final = re.compile(r"(?: =|the value) [^ ,]+")
 
 
 def series_of(record: Record, indicator: Indicator) -> tuple[IndicatorPoint, ...]:
-    """Return an indicator's point for every round of its source, oldest first. The result is cached."""
+    """Return an indicator's good, bad or unknown result for each sampling round of a run, oldest first.
+
+    The result is cached.
+    """
     return record.cached(repr(indicator), lambda: _compute_series(record, indicator))
 
 
@@ -42,7 +45,7 @@ def _compute_series(record: Record, indicator: Indicator) -> tuple[IndicatorPoin
 
 
 def _mask_if_excused(record: Record, point: IndicatorPoint) -> IndicatorPoint:
-    """Return a bad point as unknown if it overlaps an excused period of the record."""
+    """Turn a bad sample into an unknown one if it overlaps an excused period, such as an overload of the test machine."""
     if point.state != "bad":
         return point
     period = next((one for one in record.excused if point.end >= one.start and point.start <= one.end), None)
@@ -50,12 +53,18 @@ def _mask_if_excused(record: Record, point: IndicatorPoint) -> IndicatorPoint:
 
 
 def _collect_probes(record: Record, indicator: Indicator) -> dict[str, Probe]:
-    """Return the run's probes by name, plus the probe of ``indicator``, which a what-if may have added."""
+    """Return the run's probes by name, plus the probe of ``indicator``.
+
+    That probe may be new if the record is being evaluated again with a modified scenario.
+    """
     return probes_by_name((indicator, *(record.started.plan.scenario.indicators if record.started is not None else ())))
 
 
 def _describe_unrecorded(record: Record, indicator: Indicator) -> str:
-    """Explain why the record lacks the data for a query that the run did not use, or return an empty string."""
+    """Explain why a run's record lacks the data to evaluate an indicator whose query was changed after the run.
+
+    Return an empty string if the data is there.
+    """
     recorded = record.started.plan.scenario.indicators if record.started is not None else ()
     if not recorded or any(one.query == indicator.query for one in recorded):
         return ""
@@ -73,7 +82,7 @@ def evaluation_settings(record: Record, source: str) -> EvaluationSettings:
 
 
 def sampling_interval(record: Record, indicator: Indicator) -> int:
-    """Return the nominal time between two rounds of an indicator's source, in ns."""
+    """Return the nominal time between two scrapes or probes of an indicator's source, in ns."""
     probes = _collect_probes(record, indicator)
     source = IndicatorTracker(indicator, probes).source
     if source != SCRAPE and source in probes:
@@ -82,15 +91,19 @@ def sampling_interval(record: Record, indicator: Indicator) -> int:
 
 
 def effective_kind(indicator: Indicator) -> IndicatorKind:
-    """Return whether an indicator is evaluated as an event or as a state.
+    """Return whether an indicator is evaluated as a count of bad events, or as a state that is good or bad.
 
-    A counter that must keep rising counts as a state, because a good span only shows that it rose at some time in that span.
+    A counter that must keep rising counts as a state, because a good interval only shows that it rose at some time in that
+    interval.
     """
     return "event" if indicator.kind == "event" and indicator.band.assess(0) == "good" else "state"
 
 
 def to_readings(points: tuple[IndicatorPoint, ...], band: Band) -> tuple[Reading, ...]:
-    """Convert an indicator's points to the readings that the recovery time estimator takes."""
+    """Convert an indicator's evaluated samples to the input of the recovery time estimator.
+
+    ``band`` is the threshold that defines good values.
+    """
     return tuple(
         Reading(
             tick=point.tick, start=point.start, end=point.end, state=point.state, beyond=distance_outside(band, point.value)
@@ -125,7 +138,10 @@ def describe_bad_values(points: Iterable[IndicatorPoint], indicator: Indicator) 
 
 
 def _describe_fired_series(reasons: Sequence[str]) -> str:
-    """Describe the first and last series that an alert returned. Prometheus times ``for`` separately for each series."""
+    """Describe the first and last series for which an alert fired, given the explanations of its bad samples.
+
+    Prometheus times ``for`` separately for each series.
+    """
     if len(series := [_VALUE.sub("", reason) for reason in reasons]) < 2 or series[0] == series[-1]:
         return next(iter(reasons), "")
     return f"{reasons[0]}, and later {reasons[-1]}; unlike `for`, `tolerate` joins the outages of different series"

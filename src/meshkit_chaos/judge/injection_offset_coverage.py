@@ -23,9 +23,10 @@ from meshkit_chaos.text_formatting import (
 
 
 def summarize_injections(runs: Sequence[Verdict]) -> Strikes | None:
-    """Summarise the injection offsets and recovery times of a scenario's runs.
+    """Summarise at which offsets a scenario's runs injected their fault, and how long recovery took at each.
 
-    Return None if no run that passed or failed had an injection window.
+    An offset is the delay from the end of the baseline to the first injection. Return None if no run that passed or failed had
+    a window of possible injection times.
     """
     window = next((run.spread for run in runs if run.spread), None)
     decided = [run for run in runs if run.spread == window and run.moment is not None and run.verdict in ("pass", "fail")]
@@ -55,9 +56,10 @@ def summarize_injections(runs: Sequence[Verdict]) -> Strikes | None:
 def build_coverage(
     injections: Iterable[Strike], *, window: int, objective: str, limit: int, dependent: bool = False
 ) -> Strikes:
-    """Summarise how one or more injections covered the injection window.
+    """Summarise how well one or more injections covered the window of possible injection times.
 
-    ``dependent`` is whether the recovery time is known to depend on the offset.
+    ``window`` is its length, and ``limit`` the recovery time limit of ``objective``, both in ns. ``dependent`` is whether the
+    recovery time is known to depend on when in the window the fault is injected.
     """
     ordered = tuple(sorted(injections, key=lambda strike: strike.moment))
     coverage = Strikes(
@@ -73,7 +75,7 @@ def build_coverage(
 
 
 def longest_gap(offsets: Sequence[int], *, window: int) -> tuple[int, int]:
-    """Return the start and end of the longest part of the window that contains none of the sorted offsets."""
+    """Return the start and end of the longest stretch from 0 to ``window`` without any of the sorted injection times."""
     return max(pairwise((0, *offsets, window)), key=lambda pair: pair[1] - pair[0])
 
 
@@ -101,7 +103,7 @@ def _highest_bound(measured: Measurement) -> int:
 
 
 def _injection_result(run: Verdict, objective: str) -> Strike:
-    """Kill or restart a simulated member, or make it step down as leader, according to ``effect``."""
+    """Return a run's injection offset and verdict, with the bounds of the recovery time measured for ``objective``."""
     assert run.moment is not None
     measured = _measurements(run).get(objective)
     lo, hi = (measured.lo, measured.hi) if measured is not None else (None, None)
@@ -114,9 +116,10 @@ def _longest_recovery_time(injection: Strike) -> int:
 
 
 def _describe_coverage(coverage: Strikes, *, prefix: str, undecided: Sequence[Strike] = ()) -> str:
-    """Summarise the recovery times by injection offset, and name the largest gap between the offsets.
+    """Describe the recovery times at the tested injection offsets, and the largest range of offsets left untested.
 
-    The time of a single injection is left out, because it is already shown next to the verdict.
+    ``undecided`` are the injections of inconclusive runs. The time of a single injection is left out, because it is already
+    shown next to the verdict.
     """
     if len(coverage.strikes) == 1 and not undecided:
         return (

@@ -27,9 +27,10 @@ _LENGTHS_PER_CYCLE: Final = 4  # lengths tried between whole numbers of cycles p
 
 
 def depends_on_offset(injections: Sequence[tuple[int, int]], *, window: int) -> bool:
-    """Return whether recovery times depend significantly on the injection offset within ``window``.
+    """Return whether recovery times depend significantly on when within ``window`` the fault was injected.
 
-    ``injections`` are pairs of offset and recovery time. Only the order of the times matters, so their unit is arbitrary.
+    This is a permutation test. ``injections`` are pairs of injection offset and recovery time. Only the order of the times
+    matters, so their unit is arbitrary.
     """
     if len(injections) < MIN_INJECTIONS or len({time for _, time in injections}) == 1:
         return False
@@ -55,7 +56,11 @@ def _ranks(times: Sequence[int]) -> list[int]:
 
 
 def _cycle_orders(offsets: Sequence[int], window: int) -> Iterator[tuple[int, ...]]:
-    """Yield the indices of the offsets ordered by their position in the cycle, for each detectable cycle length."""
+    """Yield, for each candidate period of a cycle in the system, the injection offsets' indices sorted by phase.
+
+    The phase is the offset modulo the period. The periods are the detectable fractions of ``window``, the range of possible
+    offsets.
+    """
     most = min(max(len(offsets) // _MIN_INJECTIONS_PER_CYCLE, 1), _MAX_CYCLES)
     for quarters in range(_LENGTHS_PER_CYCLE, most * _LENGTHS_PER_CYCLE + 1):
         cycle = window * _LENGTHS_PER_CYCLE // quarters
@@ -63,15 +68,18 @@ def _cycle_orders(offsets: Sequence[int], window: int) -> Iterator[tuple[int, ..
 
 
 def _roughness(cycle: Sequence[int]) -> int:
-    """Return the sum of the steps between neighbours in a cycle of ranks, without the longest step."""
+    """Return how much a cyclic sequence of ranks jumps: the sum of absolute differences between neighbours.
+
+    The largest difference is left out, because the cycle may restart there.
+    """
     steps: list[int] = list(map(abs, map(sub, cycle, cycle[1:])))
     return sum(steps) - max(steps)
 
 
 def _is_as_smooth(cycle: Sequence[int], roughness: int) -> bool:
-    """Return whether the roughness of a cycle of ranks is at most ``roughness``.
+    """Return whether the differences between neighbouring ranks, without the largest, sum to at most ``roughness``.
 
-    Most shuffles are far rougher, and are rejected after a few steps.
+    This is the comparison of a permutation test. Most shuffles exceed the limit by far, and are rejected after a few steps.
     """
     left, last = roughness + 2 * len(cycle), cycle[0]  # no step is longer than twice the number of ranks
     for rank in cycle:

@@ -17,7 +17,10 @@ def find_injections(record: Record) -> tuple[FaultWindow, ...]:
 
 
 def _skipped_injections(record: Record) -> dict[str, FaultWindow]:
-    """Build a fault window for each injection that a control run left out, by plan node."""
+    """Build a placeholder for each injection that a control run (a run without its faults) left out, by plan node.
+
+    Each holds the times at which the fault would have been injected and reverted.
+    """
     nodes = {node.id: node for node in record.started.plan.nodes} if record.started else {}
     windows: dict[str, FaultWindow] = {}
     for entry, event in record.of(ev.HoldDone):
@@ -33,7 +36,10 @@ def _skipped_injections(record: Record) -> dict[str, FaultWindow]:
 
 
 def _open_skipped_window(node: OmittedFaultNode, t: int, seq: int) -> FaultWindow:
-    """Build the fault window of an injection that a control run left out at time ``t``."""
+    """Build the placeholder for an injection that a control run (a run without its faults) left out at time ``t``.
+
+    ``seq`` is the number of the journal entry that records the omission.
+    """
     return FaultWindow(
         node=node.injection, fault=node.fault, members=(), undo=(), deadline=0, intended=t, injected=t, acted=t, seqs=(seq,)
     )

@@ -22,7 +22,7 @@ _WORST_FIRST: tuple[EnvironmentName, ...] = ("dirty", "unknown", "clean", "untou
 
 
 class AnnouncedScenario(Protocol):
-    """A scenario that an invocation announced in its log before running it."""
+    """A scenario that a ``run`` command (invocation) listed in its log as planned, before running it."""
 
     @property
     def id(self) -> str:
@@ -36,7 +36,7 @@ class AnnouncedScenario(Protocol):
 
     @property
     def repeats(self) -> Repeats:
-        """The scenario's repeat plan."""
+        """The scenario's rules for repetition: how often it runs, and how many failures make it fail."""
         ...
 
     @property
@@ -51,7 +51,7 @@ class AnnouncedScenario(Protocol):
 
     @property
     def sought(self) -> bool:
-        """Whether the invocation searches for the scenario's worst injection offset."""
+        """Whether the scenario's runs search for the injection time that gives the slowest recovery."""
         ...
 
 
@@ -97,9 +97,9 @@ def build_invocation_verdict(
 
 
 def _add_blame(result: Repetition, runs: Sequence[Verdict], controls: Sequence[Verdict]) -> Repetition:
-    """Add to a scenario's result whether the faults caused its failures, according to the control runs.
+    """Add to a scenario's result whether the faults caused its failures, according to control runs without faults.
 
-    The sentence of a failed scenario reports that too. The sentence of a passed scenario without faults notes that it had none.
+    The summary sentence of a failed scenario reports that too. That of a passed scenario without faults notes that it had none.
     """
     own_runs = [run for run in runs if run.scenario == result.scenario]
     blame = attribute_failures(own_runs, [run for run in controls if run.scenario == result.scenario])
@@ -113,7 +113,10 @@ def _add_blame(result: Repetition, runs: Sequence[Verdict], controls: Sequence[V
 
 
 def _unannounced_results(runs: Sequence[Verdict], announced: set[str]) -> list[Repetition]:
-    """Return results for scenarios that ran unannounced. They never pass, because other runs may be missing."""
+    """Return results for scenarios that ran although the invocation's log does not list them as planned.
+
+    They never pass, because other runs may be missing.
+    """
     out = []
     for scenario in dict.fromkeys(run.scenario for run in runs if run.scenario not in announced):
         its_runs = [run for run in runs if run.scenario == scenario]

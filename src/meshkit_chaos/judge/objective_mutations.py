@@ -51,7 +51,11 @@ The recorded value is the staleness marker where the series had no sample.
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Mutant:
-    """The result of evaluating one objective under one mutation. ``must``: a pass would be a defect of the scenario."""
+    """The result of evaluating one objective (SLO) on a run's samples after they were deliberately distorted.
+
+    This is mutation testing for objectives. ``must`` is true if the objective has to detect this distortion, so that a pass
+    would be a defect of the scenario.
+    """
 
     objective: str
     mutation: MutationName
@@ -61,7 +65,7 @@ class Mutant:
 
     @property
     def survives(self) -> bool:
-        """Whether the objective still passes under a mutation that it should have detected."""
+        """Whether the objective (SLO) still passes although the samples were distorted in a way that it should detect."""
         return self.must and self.verdict == "pass"
 
 
@@ -77,7 +81,10 @@ class _Period:
 
 
 def evaluate_mutants(record: Record, *, scenario: Scenario | None = None) -> Iterator[Mutant]:
-    """Yield the result of every applicable mutation for each non-informational objective that passed."""
+    """Mutation-test a run's objectives: distort the recorded samples, and yield each objective's new result.
+
+    Only non-informational objectives that passed are tested, each with every distortion that applies to it.
+    """
     started = record.started
     if started is None:
         return
@@ -100,7 +107,10 @@ def evaluate_mutants(record: Record, *, scenario: Scenario | None = None) -> Ite
 
 
 def _mutate_record(record: Record, objective: Objective, indicator: Indicator) -> Iterator[tuple[MutationName, Record]]:
-    """Yield each applicable mutation for an objective, with a copy of the record that has the distorted samples."""
+    """Yield the name of each way to distort an indicator's samples, with a copy of the record that is distorted so.
+
+    Only the distortions that apply to the objective are used, such as "never recovers". They test whether it can fail.
+    """
     period = _mutation_period(record, objective)
     if period is None:
         return
@@ -116,7 +126,10 @@ def _mutate_record(record: Record, objective: Objective, indicator: Indicator) -
 
 
 def _mutation_period(record: Record, objective: Objective) -> _Period | None:
-    """Return the period to distort: the phase of a ``stay`` objective, or everything after the injection or revert."""
+    """Return the period in which to distort samples, to test whether an objective can fail.
+
+    It is the phase of a ``stay`` objective, or else everything after the injection or revert.
+    """
     last = record.entries[-1].t + 1
     if objective.type.measures == "share":
         spans = [span for span in phase_spans(record) if span.phase == objective.during]
@@ -126,13 +139,19 @@ def _mutation_period(record: Record, objective: Objective) -> _Period | None:
 
 
 def _fault_start(record: Record, objective: Objective, period: _Period) -> int:
-    """Return when the objective's fault was intended, or the start of ``period`` for a ``stay`` objective."""
+    """Return when the injection that an objective is measured from began.
+
+    For a ``stay`` objective, or if there was no injection, return the start of ``period``.
+    """
     act = find_main_origin(record, objective) if objective.type.measures == "recovery" else ""
     return period.begin if isinstance(act, str) else act.since
 
 
 def _late_recovery_period(record: Record, objective: Objective, indicator: Indicator, period: _Period) -> _Period | None:
-    """Return the part of ``period`` that ends a few rounds after the objective's limit, or None without a limit."""
+    """Return the period in which an indicator must be bad to simulate a recovery that just misses the time limit.
+
+    It is the part of ``period`` that ends a few samples after the objective's limit, or None if there is no limit.
+    """
     act = find_main_origin(record, objective) if objective.type.measures == "recovery" else ""
     if isinstance(act, str) or objective.within is None:
         return None
@@ -141,9 +160,10 @@ def _late_recovery_period(record: Record, objective: Objective, indicator: Indic
 
 
 def _make_bad(record: Record, indicator: Indicator, period: _Period) -> Record:
-    """Return the record under the first distortion that makes the indicator bad during the period.
+    """Return a copy of the record whose samples are distorted so that the indicator is bad during the period.
 
-    If none does, use the first one that leaves it good: an objective that passes there can never fail.
+    Several distortions are tried, and the first that works is used. If none does, use the first one that leaves the indicator
+    good: an objective that passes there can never fail.
     """
     known = None
     changed = record
@@ -158,7 +178,10 @@ def _make_bad(record: Record, indicator: Indicator, period: _Period) -> Record:
 
 
 def _candidate_distortions(record: Record, indicator: Indicator, period: _Period) -> Iterator[Distortion]:
-    """Yield distortions that may make an indicator bad: its last bad values, then zero, huge, rising and absent."""
+    """Yield functions that replace recorded sample values and may make an indicator bad, for mutation testing.
+
+    They produce the values of its last bad sample, then zero, huge, rising and absent values.
+    """
     bad = [point.tick for point in series_of(record, indicator) if point.state == "bad"]
     if bad and indicator.kind == "state":
         inside = [tick for tick in bad if period.contains(tick)]
@@ -170,17 +193,17 @@ def _candidate_distortions(record: Record, indicator: Indicator, period: _Period
 
 
 def _where_present(transform: Callable[[int, float], float | None]) -> Distortion:
-    """Return a distortion that applies ``transform`` to (time, value) only where the series has a sample."""
+    """Return a function that replaces a series' samples with ``transform(time, value)``, and leaves gaps as they are."""
     return lambda _series, t, recorded: None if is_stale(recorded) else transform(t, recorded)
 
 
 def _repeat_value_at(tick: int) -> Distortion:
-    """Return a distortion that repeats each series' value at ``tick``, or its absence at that time."""
+    """Return a function that replaces a series' samples with its value at the time ``tick``, or removes them if none."""
     return lambda series, _t, _recorded: _value_at(series, tick)
 
 
 def _repeat_value_before(before: int) -> Distortion:
-    """Return a distortion that repeats each series' last value before a time, or its absence."""
+    """Return a function that replaces a series' samples with its last value before a time, or removes them if none."""
     last: dict[int, float] = {}
 
     def last_value(series: Series, _t: int, _recorded: float) -> float | None:
@@ -201,7 +224,7 @@ def _value_at(series: Series, tick: int) -> float | None:
 
 
 def _distort_record(record: Record, indicator: Indicator, period: _Period, distortion: Distortion) -> Record:
-    """Return a copy of the record in which the series that the indicator's query selects are distorted."""
+    """Return a copy of the record in which ``distortion`` replaces the values that an indicator reads in ``period``."""
     try:
         query = parse(indicator.query)
     except PromQLError:
@@ -221,7 +244,7 @@ def _distort_record(record: Record, indicator: Indicator, period: _Period, disto
 
 
 def _distort_series(series: Series, ticks: Sequence[int], period: _Period, distortion: Distortion) -> Series:
-    """Return a copy of a series whose values in the period are replaced at each of ``ticks``."""
+    """Return a copy of a series whose samples in ``period`` are replaced by the result of ``distortion`` at ``ticks``."""
     recorded = dict(zip(series.times, series.values, strict=True))
     changed = {time: found for time, found in recorded.items() if not period.contains(time)}
     for tick in ticks:
@@ -232,7 +255,7 @@ def _distort_series(series: Series, ticks: Sequence[int], period: _Period, disto
 
 
 def _drop_rounds(record: Record, indicator: Indicator, period: _Period) -> Record:
-    """Return a copy of the record without the rounds of the indicator's source during the period."""
+    """Return a copy of the record in which the indicator's source was not scraped or probed during the period."""
     rounds = {
         source: tuple(one for one in group if source != indicator.source or not period.contains(one.tick))
         for source, group in record.samples.rounds.items()

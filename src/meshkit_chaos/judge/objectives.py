@@ -31,7 +31,10 @@ _FRESH_ROUNDS = 2.5  # the last round may be in flight, and one may be skipped
 
 
 def judge_objective(record: Record, objective: Objective, scenario: Scenario) -> Finding:
-    """Evaluate one objective against a record. The result is inconclusive if a runner stall distorted the plan."""
+    """Evaluate one objective (SLO) against a run's record, and return the finding.
+
+    The result is inconclusive if a stall of the runner process changed the run's planned timing.
+    """
     indicator = next((known for known in scenario.indicators if known.name == objective.indicator), None)
     if indicator is None:
         sentence = f"objective {objective.id} names the indicator {objective.indicator!r}, which the scenario does not have"

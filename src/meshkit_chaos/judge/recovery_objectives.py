@@ -57,7 +57,10 @@ HOLD_LONGER: Final = "hold the fault longer to see whether the system recovers b
 def judge_recovery_time(
     record: Record, objective: Objective, indicator: Indicator, objectives: Sequence[Objective] = ()
 ) -> Finding:
-    """Evaluate one ``converge`` or ``recover`` objective. The worst result over its injections or reverts counts."""
+    """Evaluate an objective that limits the recovery time after an injection (``converge``) or a revert (``recover``).
+
+    If it applies to several injections or reverts, the worst result counts. ``objectives`` are all objectives of the scenario.
+    """
     if objective.within is None:
         return objective_finding(objective, "inconclusive", f"objective {objective.id} has no limit", hint="add `within` to it")
     origins = find_origins(record, objective, objectives)
@@ -71,7 +74,10 @@ def judge_recovery_time(
 def _judge_origins(
     record: Record, objective: Objective, indicator: Indicator, origins: Sequence[Origin | str], objectives: Sequence[Objective]
 ) -> Finding:
-    """Evaluate an objective from each injection or revert that it counts from, and return the worst finding."""
+    """Evaluate a recovery time objective once for each injection or revert in ``origins``, and return the worst finding.
+
+    A string in ``origins`` explains why that injection or revert is missing.
+    """
     skipped = [act for act in origins if not isinstance(act, str) and _was_interrupted(record, objective, indicator, act)]
     origins = tuple(act for act in origins if act not in skipped)
     results = [_judge_origin(record, objective, indicator, origin=act, objectives=objectives) for act in origins]
@@ -89,9 +95,10 @@ def _judge_origins(
 
 
 def _was_interrupted(record: Record, objective: Objective, indicator: Indicator, origin: Origin) -> bool:
-    """Return whether the fault was repeated within the limit, as with a flapping link, leaving no time to recover.
+    """Return whether a fault was injected again before the system had its allowed time to recover from ``origin``.
 
-    That is no excuse if the plan left enough time and a slow injection, such as a draining member, used it up.
+    This happens with a flapping link, for example. It is no excuse if the plan left enough time and a slow injection, such as a
+    draining member, used it up.
     """
     if origin.repetition is None or origin.restart:
         return False
@@ -176,9 +183,11 @@ def _judge_origin(
 def _account_for_readiness(
     passed: Finding, origin: Origin, query: RecoveryQuery, readings: Sequence[Reading], later: LaterActions
 ) -> Finding:
-    """Make a pass inconclusive if the indicator was good only while the restarted member was still starting.
+    """Make a passed recovery objective inconclusive if its indicator was good only while a member was still starting.
 
-    A query does not count a member that is not ready. If the member became ready only after the limit, add a note.
+    A PromQL query does not count a restarted member that is not ready. If the member became ready only after the limit, add a
+    note. ``origin`` is the revert or restart that the time is measured from, and ``later`` holds the later injections and
+    reverts.
     """
     starting = origin.ready - origin.acknowledged
     if query.flaps_allowed and starting > query.every:
@@ -230,7 +239,10 @@ def _no_outage_finding(
     answer: NoOutageSeen,
     points: tuple[IndicatorPoint, ...],
 ) -> Finding:
-    """Build the inconclusive finding for an indicator that never showed the fault."""
+    """Build the inconclusive finding for a recovery objective whose indicator never turned bad after the fault.
+
+    ``origin`` is the injection or revert that the recovery time would have been measured from.
+    """
     if not answer.instants:
         sentence = f"{indicator.name} has no samples after {origin.name}"
     else:
@@ -258,7 +270,10 @@ def _measured_finding(
     points: tuple[IndicatorPoint, ...],
     relapsed: bool,
 ) -> Finding:
-    """Build the finding for a measured recovery time. ``relapsed``: the indicator turned bad after its window ended."""
+    """Build the finding that compares a recovery time, measured from the injection or revert ``origin``, with its limit.
+
+    ``relapsed`` is true if the indicator turned bad again after the measurement had ended at a later injection or revert.
+    """
     measurement = answer.measurement
     verdict = compare_with_limit(measurement)
     sentence = _describe_recovery(objective, origin, answer, verdict)
@@ -284,7 +299,7 @@ def compare_with_limit(measurement: Measurement) -> VerdictName:
 
 
 def _describe_recovery(objective: Objective, origin: Origin, answer: MeasuredInterval, verdict: VerdictName) -> str:
-    """Return the sentence that reports a measured recovery time and its limit."""
+    """Return the sentence that reports a recovery time, measured from an injection or revert, and its limit."""
     measurement = answer.measurement
     name, limit = objective.indicator, f"limit {format_duration(measurement.limit)}"
     if measurement.hi is None:
@@ -348,10 +363,10 @@ def _describe_recovery_by_revert(record: Record, origin: Origin, measurement: Me
 
 
 def _describe_first_recovery(first: MeasuredInterval | NoOutageSeen, last: Measurement) -> str:
-    """Return a note on when the indicator first recovered before it flapped, or an empty string.
+    """Return a note on when an indicator first recovered before it turned bad again, or an empty string.
 
-    A user who saw that recovery would doubt the final time alone. ``flaps: allowed`` is not suggested if it stayed bad in the
-    end.
+    ``first`` is the estimate of the first recovery, and ``last`` that of the final one. A user who saw the first would mistrust
+    the final time alone. ``flaps: allowed`` is not suggested if the indicator stayed bad in the end.
     """
     if isinstance(first, NoOutageSeen) or first.measurement.hi is None or first.measurement.hi > last.lo:
         return ""
@@ -362,6 +377,7 @@ def _describe_first_recovery(first: MeasuredInterval | NoOutageSeen, last: Measu
 
 
 def _describe_flaps(measurement: Measurement, objective: Objective) -> str:
+    """Describe how often an indicator turned bad again after recovering, and whether the objective allows that."""
     accepted = ", which the objective allows" if objective.flaps == "allowed" else ""
     return f"it went bad again {format_count(measurement.flaps, 'time')} after recovering{accepted}"
 
@@ -403,6 +419,6 @@ def _explain_inconclusive(answer: MeasuredInterval, query: RecoveryQuery, points
 
 
 def describe_unknown_reasons(points: tuple[IndicatorPoint, ...], window: tuple[int, int]) -> str:
-    """List the first few distinct reasons why points in a time window are unknown."""
+    """List the first few distinct reasons why an indicator's samples in the (start, end) ``window`` are unknown."""
     inside = [point for point in points if point.state == "unknown" and point.end >= window[0] and point.start <= window[1]]
     return format_list({_DURATION.sub("", point.reason): point.reason for point in inside}.values())

@@ -23,12 +23,12 @@ from meshkit_chaos.slo import Indicator, Objective
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Origin:
-    """The injection, revert or process start that a recovery time counts from.
+    """The starting point of a recovery time measurement: an injection, a revert or the start of a new process.
 
-    It lasted from ``begun`` to ``acknowledged``. The time that a started member takes to become ready counts as recovery time.
-    ``since``: the intent of the injection ``node``, from which a disturbance is attributed to it. ``repetition``: the next
-    injection, for a ``recover`` whose fault is repeated. ``ready``: when the revert was complete and its members were ready; 0
-    for an injection.
+    That action lasted from ``begun`` to ``acknowledged``. The time that a started member takes to become ready counts as
+    recovery time. ``since``: when the injection ``node`` began, from which an outage is attributed to it. ``repetition``: the
+    time of the next injection, for a ``recover`` objective whose fault is repeated. ``ready``: when the revert was complete and
+    its members were ready; 0 for an injection.
     """
 
     name: str
@@ -43,7 +43,7 @@ class Origin:
 
 
 def observed_points(record: Record, indicator: Indicator) -> tuple[IndicatorPoint, ...]:
-    """Return an indicator's points up to the end of observation, which excludes the effects of the teardown."""
+    """Return an indicator's evaluated samples up to the start of the teardown, whose effects must not count."""
     end = observation_end(record)
     return tuple(point for point in series_of(record, indicator) if point.end <= end)
 
@@ -57,14 +57,17 @@ def observation_end(record: Record) -> int:
 
 
 def expected_sampling_end(record: Record) -> int:
-    """Return until when samples are expected: the end of the last settle phase, or 0 if the run never reached it."""
+    """Return until when a run should have samples: the end of its final observation (settle phase).
+
+    Return 0 if the run never reached that phase.
+    """
     return max((span.end for span in phase_spans(record) if span.phase == "settle"), default=0)
 
 
 def find_origins(record: Record, objective: Objective, objectives: Sequence[Objective] = ()) -> tuple[Origin | str, ...]:
-    """Return every injection or revert that an objective counts from, the main one first.
+    """Return every injection or revert from which an objective's recovery time is measured, the main one first.
 
-    A string explains why an origin is missing. ``objectives`` are all objectives of the scenario.
+    A string in the result explains why one is missing. ``objectives`` are all objectives of the scenario.
     """
     windows = {window.node: window for window in sorted(find_injections(record), key=lambda window: window.intended)}
     first = find_main_origin(record, objective)
@@ -77,7 +80,10 @@ def find_origins(record: Record, objective: Objective, objectives: Sequence[Obje
 
 
 def steps_left_to_others(record: Record, objective: Objective, objectives: Sequence[Objective]) -> tuple[str, ...]:
-    """Return the steps that a ``converge`` objective skips because a ``recover`` or ``stay`` objective names them."""
+    """Return the fault steps after which a ``converge`` objective is not evaluated, as another objective covers them.
+
+    These are the steps that a ``recover`` or ``stay`` objective names in its ``after`` key.
+    """
     if objective.type.starts_at != "injection":
         return ()
     injected = tuple(window.node for window in sorted(find_injections(record), key=lambda window: window.intended))
@@ -89,7 +95,10 @@ def steps_left_to_others(record: Record, objective: Objective, objectives: Seque
 
 
 def _earlier_repetitions(last: Origin, windows: Sequence[FaultWindow]) -> Iterator[Origin]:
-    """Yield the origins of a step's earlier repetitions, so that one slow member in a rolling restart is detected."""
+    """Yield a recovery time's starting point for each earlier repetition of the step whose final revert is ``last``.
+
+    Measuring after every repetition detects one slow member in a rolling restart.
+    """
     for window in windows:
         if (
             step_of(window.node) != step_of(last.node)
@@ -103,7 +112,7 @@ def _earlier_repetitions(last: Origin, windows: Sequence[FaultWindow]) -> Iterat
 
 
 def find_main_origin(record: Record, objective: Objective) -> Origin | str:
-    """Return the main injection or revert that an objective counts from, or a sentence on why there is none."""
+    """Return the main injection or revert from which an objective's recovery time is measured, or why there is none."""
     windows = find_injections(record)
     if objective.after is not None:
         chosen = [window for window in windows if step_of(window.node) == objective.after]
@@ -124,7 +133,7 @@ def find_main_origin(record: Record, objective: Objective) -> Origin | str:
 
 
 def _injection_origin(window: FaultWindow) -> Origin | str:
-    """Return an injection as the origin of a recovery time, or a sentence if it was never acknowledged."""
+    """Return a fault's injection as the starting point of a recovery time, or a message if it was never acknowledged."""
     if window.acted is None:
         return f"the injection of {window.node} was never acknowledged" + (f": {window.failed}" if window.failed else "")
     return Origin(
@@ -138,9 +147,10 @@ def _injection_origin(window: FaultWindow) -> Origin | str:
 
 
 def _revert_origin(windows: Sequence[FaultWindow]) -> Origin | str:
-    """Return the last revert as the origin of a recovery time, or a sentence if any revert is missing or failed.
+    """Return the last of the faults' reverts as the starting point of a recovery time.
 
-    A restart has nothing to revert, so its time counts from the start of the new process.
+    Return a message instead if any revert is missing or failed. A restart has nothing to revert, so its time is measured from
+    the start of the new process.
     """
     pending = [window for window in windows if window.undone is None or window.revert_intended is None]
     if pending:
@@ -165,7 +175,7 @@ def _revert_origin(windows: Sequence[FaultWindow]) -> Origin | str:
 
 
 def build_recovery_query(record: Record, objective: Objective, indicator: Indicator, origin: Origin) -> RecoveryQuery:
-    """Build the estimator's parameters for a ``converge`` or ``recover`` objective that counts from ``origin``."""
+    """Build the parameters for estimating an objective's recovery time from the injection or revert ``origin``."""
     return RecoveryQuery(
         kind=effective_kind(indicator),
         since=origin.since,
@@ -183,12 +193,15 @@ def build_recovery_query(record: Record, objective: Objective, indicator: Indica
 
 
 def _is_control_run(record: Record) -> bool:
-    """Return whether the record is of a control run, which has no faults and so needs no disturbance."""
+    """Return whether the record is of a control run, which leaves out the faults and so need not show an outage."""
     return record.started is not None and record.started.control
 
 
 def find_later_actions(record: Record, origin: Origin, objective: Objective, objectives: Sequence[Objective]) -> LaterActions:
-    """Return the later injections and reverts that can end the measurement window of ``origin``."""
+    """Return the later injections and reverts that can end the measurement of the recovery time from ``origin``.
+
+    ``origin`` is the injection or revert at which that measurement starts.
+    """
     judges = [
         one
         for one in objectives

@@ -32,10 +32,11 @@ Censored = Literal["", "bad", "unsettled", "unknown", "short"]
 
 
 class Reading(Struct, frozen=True, kw_only=True):
-    """One reading of an indicator, from the ``start`` of its first sample to the ``end`` of its last.
+    """One good, bad or unknown observation of an indicator (SLI), as input for estimating a recovery time.
 
-    For an event indicator, it spans two rounds, from the start of the earlier to the end of the later. ``tick`` is when the
-    (later) round was due. ``beyond`` is how far the value was outside its threshold.
+    It lasts from the ``start`` of its first sample to the ``end`` of its last. For an indicator that counts events, it spans
+    two scrape rounds, from the start of the earlier to the end of the later. ``tick`` is when the (later) round was due.
+    ``beyond`` is how far the value was outside its threshold.
     """
 
     tick: int
@@ -47,13 +48,13 @@ class Reading(Struct, frozen=True, kw_only=True):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RecoveryQuery:
-    """The parameters for estimating one recovery time. All times are in ns.
+    """The parameters for estimating how long an indicator (SLI) took to recover from one fault. All times are in ns.
 
-    ``since``: the fault's intent, from which a disturbance is attributed to the fault. ``origin``: the injection or revert that
-    the time counts from, from its intent to its last acknowledgement. ``watched``: the required observation time after the
-    origin. ``every``: the nominal time between rounds. ``until``: readings that end later are ignored. ``ended``: until when
-    rounds are expected; missing ones count as unknown. ``cut_short``: a later injection or revert ends the window, so an
-    indicator that is good at its end need not stay good for ``settle``. ``onset_within``: how late a disturbance may begin.
+    ``since``: when the injection began, from which an outage is attributed to the fault. ``origin``: the start and last
+    acknowledgement of the injection or revert that the time is measured from. ``watched``: the required observation time after
+    the origin. ``every``: the nominal sampling interval. ``until``: readings that end later are ignored. ``ended``: until when
+    samples are expected; missing ones count as unknown. ``cut_short``: a later injection or revert ends the measurement, so an
+    indicator that is good at its end need not stay good for ``settle``. ``onset_within``: how late an outage may begin.
     """
 
     kind: IndicatorKind
@@ -90,7 +91,10 @@ class MeasuredInterval:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class NoOutageSeen:
-    """The estimator's result if no reading in the window was bad. It counts all ``instants`` and the ``unknown`` ones."""
+    """The result of a recovery time estimate if the indicator was never bad after the fault, so nothing was measured.
+
+    ``instants`` is the number of readings examined, and ``unknown`` the number of those that were neither good nor bad.
+    """
 
     instants: int
     unknown: int
@@ -99,9 +103,9 @@ class NoOutageSeen:
 
 
 def estimate_recovery(readings: Sequence[Reading], query: RecoveryQuery) -> MeasuredInterval | NoOutageSeen:
-    """Estimate the recovery time from readings that are ordered by tick.
+    """Estimate how long an indicator took to recover from a fault, given its readings in chronological order.
 
-    Return ``NoOutageSeen`` if a disturbance is required and no reading shows one.
+    Return ``NoOutageSeen`` if the query requires an outage and no reading shows one.
     """
     window = select_window(readings, query)
     seen = any(reading.state == "bad" and _is_after_fault(reading, query) for reading in window)
@@ -131,7 +135,10 @@ def _is_after_fault(reading: Reading, query: RecoveryQuery) -> bool:
 
 
 def select_window(readings: Sequence[Reading], query: RecoveryQuery) -> tuple[Reading, ...]:
-    """Return the readings in the query's window, with an unknown one wherever two or more rounds are missing."""
+    """Return an indicator's readings in the period over which a recovery time is measured.
+
+    An unknown reading is inserted wherever two or more samples are missing.
+    """
     counted = [reading for reading in readings if reading.end <= query.until]
     inside = [reading for reading in _fill_gaps(counted, query) if reading.end >= query.since]
     if not inside:
@@ -160,12 +167,15 @@ def _fill_gaps(readings: Sequence[Reading], query: RecoveryQuery) -> Iterator[Re
 
 
 def is_gap(earlier: Reading, later: Reading, every: int) -> bool:
-    """Return whether an outage of two rounds could hide between two readings that should be ``every`` ns apart."""
+    """Return whether two readings that should be ``every`` ns apart leave room for an unseen outage of two intervals."""
     return later.tick - earlier.tick > _GAP_ROUNDS * every or later.start - earlier.end > _SLACK_ROUNDS * every
 
 
 def unsampled_time(readings: Sequence[Reading], *, every: int, start: int, end: int) -> int:
-    """Return the total time between ``start`` and ``end`` in gaps that could hide an outage of two rounds, in ns."""
+    """Return the total time in ns between ``start`` and ``end`` that lies in gaps between an indicator's readings.
+
+    A gap counts only if it could hide an outage of two sampling intervals of ``every`` ns.
+    """
     # Later rounds take as long, so they finish after ``end``.
     latency = readings[-1].end - readings[-1].tick if readings else 0
     ticks = [start, *(reading.tick for reading in readings), end - latency]
@@ -186,7 +196,7 @@ class _RecoveryBounds:
 
 
 def _bound_last_recovery(window: Sequence[Reading], query: RecoveryQuery) -> _RecoveryBounds:
-    """Bound the recovery that follows the last bad or unknown reading.
+    """Return bounds on the time of an indicator's final recovery, which follows its last bad or unknown reading.
 
     Earlier good readings prove nothing, because the fault may be detected late.
     """
@@ -207,10 +217,10 @@ def _last_bad_time(readings: Sequence[Reading]) -> int | None:
 
 
 def _bound_first_recovery(window: Sequence[Reading], query: RecoveryQuery) -> _RecoveryBounds:
-    """Bound the first recovery that lasts for the settle time after the origin. Later outages count as flaps.
+    """Return bounds on the time of an indicator's first recovery that lasts for the required stabilisation time.
 
-    The good period may precede the disturbance, or else a system would fail for lacking an early outage. Such a period is no
-    recovery, though, so it passes only if the disturbance is optional.
+    Later outages count as flaps. The good period may precede the first outage, or else a system would fail for lacking an early
+    outage. Such a period is no recovery, though, so it passes only if the query does not require an outage.
     """
     onset = next((index for index, reading in enumerate(window) if reading.state == "bad"), None)
     if onset is None:
@@ -225,7 +235,7 @@ def _bound_first_recovery(window: Sequence[Reading], query: RecoveryQuery) -> _R
 
 
 def _bound_first_recovery_from(window: Sequence[Reading], start: int, query: RecoveryQuery) -> _RecoveryBounds:
-    """Bound the first sustained recovery from the index ``start`` on.
+    """Return bounds on the time of an indicator's first sustained recovery in the readings from index ``start`` on.
 
     ``lo`` is the start of the first good period that may be long enough, and ``hi`` that of the first one that certainly is.
     """
@@ -247,9 +257,10 @@ def _bound_first_recovery_from(window: Sequence[Reading], start: int, query: Rec
 
 
 def _must_last_until(began: int | None, origin: int, query: RecoveryQuery) -> int:
-    """Return until when a good period that ``began`` at a time must last to count as a recovery.
+    """Return until when an indicator that turned good at ``began`` must stay good to count as recovered.
 
-    It must cover at least two rounds after the origin, because a fault's effect can take a moment to show.
+    ``origin`` is the time of the injection or revert. The good period must cover at least two sampling intervals after it,
+    because a fault's effect can take a moment to show.
     """
     settled = max(origin, began or origin) + query.settle
     return max(settled, origin + query.onset_within, origin + _SLACK_ROUNDS * query.every)
@@ -271,7 +282,10 @@ def _good_by(window: Sequence[Reading], first: int, query: RecoveryQuery) -> int
 
 
 def _sustained_recovery_time(window: Sequence[Reading], first: int, query: RecoveryQuery) -> int | None:
-    """Return the time by which the indicator was good, or None if the streak from ``first`` to the end is too short."""
+    """Return the time by which an indicator had recovered, given that its readings are good from index ``first`` on.
+
+    Return None if those readings do not last for the required stabilisation time.
+    """
     if first >= len(window):
         return None
     by = _good_by(window, first, query)
@@ -321,7 +335,7 @@ def _window_bounds(window: Sequence[Reading], since: int) -> tuple[int, int]:
 
 
 def _longest_span(window: Sequence[Reading]) -> int:
-    """Return the longest time from the start of one reading to the end of the next, which is the resolution."""
+    """Return the longest time from the start of one reading to the end of the next, which limits the precision."""
     spans = [later.end - earlier.start for earlier, later in pairwise(window)]
     return max([*spans, *(reading.end - reading.start for reading in window)], default=0)
 
@@ -341,10 +355,11 @@ def _total_bad_time(window: Sequence[Reading]) -> int:
 
 
 def required_sampling_interval(measurement: Measurement, *, fixed: int) -> int | None:
-    """Return the sampling interval in ns that would decide a measurement that straddles its limit, or None.
+    """Return the sampling interval in ns that would show whether a recovery time is within its limit.
 
-    The measured interval is as wide as the time between rounds plus ``fixed``, the duration of a round and of the injection or
-    revert. It excludes the limit if it is half as wide as the larger side of the straddled interval, and centred on that side.
+    Return None if the limit is not between the measurement's bounds, or if no interval would help. The bounds are as far apart
+    as the sampling interval plus ``fixed``, the duration of a scrape and of the injection or revert. They exclude the limit if
+    they span half of the larger side of the current range, and are centred on that side.
     """
     if measurement.hi is None or not measurement.lo <= measurement.limit < measurement.hi:
         return None

@@ -24,12 +24,12 @@ from meshkit_chaos.judge.recovery_time_estimator import (
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class LaterActions:
-    """The start times of the later injections and reverts that can end a measurement window, in monotonic ns.
+    """The start times of later injections and reverts that can end a recovery time measurement, in monotonic ns.
 
-    ``judged``: the injections that an objective of the same indicator evaluates. The other ``injections`` and the ``undos`` end
-    a window only if the indicator recovers from them, so a system that stays broken never passes. A revert ends it only after
-    the required observation time. ``repetition``: when the fault of a ``recover`` objective is injected again. ``patience``:
-    how long an outage after a revert must last to count as permanent.
+    ``judged``: the injections that an objective of the same indicator evaluates. The other ``injections`` and the reverts
+    (``undos``) end a measurement only if the indicator recovers from them, so a system that stays broken never passes. A revert
+    ends it only after the required observation time. ``repetition``: when the fault of a ``recover`` objective is injected
+    again. ``patience``: how long an outage after a revert must last to count as permanent.
     """
 
     judged: tuple[int, ...] = ()
@@ -41,9 +41,10 @@ class LaterActions:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class WindowedEstimate:
-    """A recovery time estimate, with the query and readings of the longest possible window.
+    """A recovery time estimate, with the parameters and readings of the period that it was measured over.
 
-    ``ambiguous``: a shorter window is possible too.
+    That period ends at a later injection or revert, and the longest possible one is used. ``ambiguous``: the samples allow an
+    earlier end too.
     """
 
     answer: MeasuredInterval | NoOutageSeen
@@ -53,7 +54,10 @@ class WindowedEstimate:
 
 
 def estimate_in_window(readings: Sequence[Reading], query: RecoveryQuery, later: LaterActions) -> WindowedEstimate:
-    """Estimate a recovery time within the window that ends at the next relevant injection or revert."""
+    """Estimate a recovery time from the readings up to the next relevant injection or revert in ``later``.
+
+    An outage after that is attributed to the later action.
+    """
     begun, acknowledged = query.origin
     shortest = _find_window_end(later, begun + query.watched, query, lambda at: not _is_certainly_bad(readings, query, at))
     longest = _find_window_end(later, acknowledged + query.watched, query, lambda at: _is_certainly_good(readings, query, at))
@@ -72,14 +76,14 @@ def estimate_in_window(readings: Sequence[Reading], query: RecoveryQuery, later:
 
 
 def is_interrupted(readings: Sequence[Reading], query: RecoveryQuery, repeated_at: int) -> bool:
-    """Return whether the fault was repeated within the limit, before the indicator was seen to have recovered."""
+    """Return whether a fault was injected again within the recovery time limit, before the indicator had recovered."""
     return repeated_at - query.origin[0] <= query.limit and not _is_certainly_good(readings, query, repeated_at)
 
 
 def _find_window_end(
     later: LaterActions, observed_until: int, query: RecoveryQuery, good_at: Callable[[int], bool]
 ) -> int | None:
-    """Return the time of the first later injection or revert that ends the window, or None.
+    """Return the time of the first later injection or revert that ends a recovery time measurement, or None.
 
     ``good_at`` returns whether the indicator was good at a time. Reverts before ``observed_until`` are ignored.
     """
@@ -110,13 +114,19 @@ def _is_certainly_good(readings: Sequence[Reading], query: RecoveryQuery, at: in
 
 
 def _is_recent(last: Reading, query: RecoveryQuery, at: int) -> bool:
-    """Return whether no outage can hide between a reading and the time ``at``, or the earlier end of observation."""
+    """Return whether the reading ``last`` is so close to the time ``at`` that no outage can hide in between.
+
+    If observation ended before ``at``, its end is used instead.
+    """
     cutoff = min(at, query.ended) if at == query.until else at
     return not is_gap(last, Reading(tick=last.tick, start=cutoff, end=cutoff, state="good"), query.every)
 
 
 def _is_certainly_bad(readings: Sequence[Reading], query: RecoveryQuery, at: int) -> bool:
-    """Return whether the readings on both sides of a time are bad. At the end of the run, the last one decides."""
+    """Return whether an indicator was certainly bad at the time ``at``, because the readings on both sides are bad.
+
+    At the end of the run, the last reading decides.
+    """
     first = max((index for index, one in enumerate(readings) if one.end <= at), default=None)
     if first is None:
         return False

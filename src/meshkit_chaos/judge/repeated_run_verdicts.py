@@ -26,9 +26,10 @@ _RUNS_PER_UNDECIDED = 4
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RepeatDecision:
-    """The state of a repeat plan: ``continue`` or ``decided``.
+    """The decision whether to run a scenario again (``continue``) or stop (``decided``), given its verdicts so far.
 
-    While it continues, ``verdict`` is the result if no more runs came. ``flaky``: the plan passed although some runs failed.
+    While it continues, ``verdict`` is the result if no more runs came. ``flaky``: the scenario passed although some runs
+    failed.
     """
 
     state: Literal["continue", "decided"]
@@ -38,12 +39,19 @@ class RepeatDecision:
 
 
 def extra_runs(repeats: Repeats) -> int:
-    """Return how many undecided runs may be repeated: none for a single run, and one or two for a repeated scenario."""
+    """Return how many extra runs may replace runs that neither passed nor failed.
+
+    That is none for a scenario that runs once, and one or two for a repeated scenario.
+    """
     return min(_MAX_EXTRA_RUNS, repeats.up_to - 1)
 
 
 def decide_repeats(repeats: Repeats, verdicts: Sequence[VerdictName]) -> RepeatDecision:
-    """Apply a repeat plan to the verdicts of runs in order. Runs after the decision are ignored."""
+    """Decide from the verdicts of a scenario's runs so far whether it passed, failed or needs another run.
+
+    ``repeats`` gives the maximum number of runs, and the number of failures that fails the scenario. Runs after the decision
+    are ignored.
+    """
     passes_needed = repeats.up_to - repeats.fail_at + 1
     passes = failures = neither = 0
     for verdict in verdicts:
@@ -63,9 +71,9 @@ def decide_repeats(repeats: Repeats, verdicts: Sequence[VerdictName]) -> RepeatD
 
 
 def decide_offset_search(verdicts: Sequence[VerdictName]) -> RepeatDecision:
-    """Decide a search for the worst injection offset.
+    """Combine the verdicts of runs that searched for the worst time to inject a fault into one decision.
 
-    A failure at any offset fails it, and too many undecided runs prevent a pass.
+    A failure at any injection time fails the search, and too many undecided runs prevent a pass.
     """
     failures, passes = verdicts.count("fail"), verdicts.count("pass")
     neither = len(verdicts) - failures - passes
@@ -82,7 +90,7 @@ def _format_run_count(count: int, runs: int) -> str:
 
 
 def _final_decision(verdict: VerdictName, sentence: str, undecided: int, *, flaky: bool = False) -> RepeatDecision:
-    """Build a final decision, and mention the number of runs that neither passed nor failed."""
+    """Build the final decision on a repeated scenario, mentioning how many runs neither passed nor failed."""
     more = f" ({format_count(undecided, 'more run')} neither passed nor failed)" if undecided else ""
     return RepeatDecision(state="decided", verdict=verdict, sentence=sentence + more, flaky=flaky)
 
@@ -90,7 +98,7 @@ def _final_decision(verdict: VerdictName, sentence: str, undecided: int, *, flak
 def _open_decision(
     state: Literal["continue", "decided"], verdicts: Sequence[VerdictName], passes: int, failures: int
 ) -> RepeatDecision:
-    """Build the decision for a plan that reached neither enough passes nor enough failures.
+    """Build the decision for a repeated scenario that has reached neither enough passes nor enough failures.
 
     It is inconclusive, unless all runs have the same other verdict, such as ``invalid``.
     """
@@ -139,7 +147,10 @@ def decide_scenario(
 
 
 def _mention_excused_runs(decision: RepeatDecision, runs: Sequence[Verdict]) -> RepeatDecision:
-    """Add a note to a pass if runs missed an objective but were excused, so that the pass does not hide them."""
+    """Add a note to a pass if some runs missed an objective but did not count, such as on an overloaded machine.
+
+    Without it, the pass would hide those runs.
+    """
     excused = sum(any(EXCUSED in one.sentence and not one.informational for one in run.findings) for run in runs)
     if decision.verdict != "pass" or not excused:
         return decision
@@ -179,7 +190,10 @@ def combine_runs(
     owner: str = "",
     offset_search: bool = False,
 ) -> Repetition:
-    """Combine the runs of one scenario, in order, into its result. Too few runs for the plan never give a pass."""
+    """Combine the verdicts of one scenario's runs, in order, into its result.
+
+    Fewer runs than ``repeats`` requires never give a pass.
+    """
     decision, objectives = decide_scenario(repeats, runs, offset_search=offset_search)
     sentence = decision.sentence if runs else "the scenario was selected, but none of its runs has a result"
     if decision.verdict == "not-run":
@@ -204,21 +218,28 @@ def _why_not_run(runs: Sequence[Verdict]) -> str:
 
 
 def failure_probability(repeats: Repeats, p_fail: float) -> float:
-    """Return the exact probability that a repeat plan fails an objective that fails each run with ``p_fail``.
+    """Return the probability that an objective fails overall if each repeated run fails it with probability ``p_fail``.
 
-    Stopping early does not change the result, so this is the probability of at least k failures in n runs.
+    ``repeats`` allows up to n runs, and fails at the k-th failure. Stopping early does not change the result, so this is the
+    exact probability of at least k failures in n runs.
     """
     n, k = repeats.up_to, repeats.fail_at
     return sum(comb(n, failures) * p_fail**failures * (1 - p_fail) ** (n - failures) for failures in range(k, n + 1))
 
 
 def any_failure_probability(repeats: Repeats, p_fail: float, *, objectives: int = 1) -> float:
-    """Return the probability that a repeat plan fails at least one of several independent, identical objectives."""
+    """Return the probability that at least one of several independent objectives fails over a scenario's repeated runs.
+
+    Each run fails each objective with probability ``p_fail``.
+    """
     return 1 - (1 - failure_probability(repeats, p_fail)) ** objectives
 
 
 def describe_sensitivity(repeats: Repeats, *, objectives: int = 1, p_rare: float = 0.02, p_frequent: float = 0.5) -> str:
-    """Describe in one sentence how often a repeat plan fails a scenario with a low and with a high failure rate."""
+    """Describe in one sentence how likely a scenario is to fail overall under the repetition rules in ``repeats``.
+
+    It covers a scenario whose runs rarely fail (``p_rare``) and one whose runs often fail (``p_frequent``).
+    """
     runs = f"up to {format_count(repeats.up_to, 'run')}, fail at the {_format_ordinal(repeats.fail_at)} failure"
     rare = (
         f"a scenario with a {_format_percent(p_rare)} failure rate fails in "

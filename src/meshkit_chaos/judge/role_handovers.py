@@ -30,9 +30,10 @@ _HINT: Final = "make Prometheus scrape more often, or use the built-in scraping,
 
 
 def excuse_handovers(record: Record, indicator: Indicator, result: Finding, rejudge: Callable[[Record], Finding]) -> Finding:
-    """Make a failure inconclusive if it rests on samples that may only show a role handover between scrapes.
+    """Make a failed objective inconclusive if its bad samples may only show a role, such as leader, changing hands.
 
-    ``rejudge`` evaluates the same objective on a record in which those samples are excused.
+    Members are scraped at different times, so a clean handover can look like no leader or two. ``rejudge`` evaluates the same
+    objective on a record in which those samples count as unknown.
     """
     handovers = tuple(_find_handovers(record, indicator)) if result.verdict == "fail" else ()
     if not handovers:
@@ -44,9 +45,9 @@ def excuse_handovers(record: Record, indicator: Indicator, result: Finding, reju
 
 
 def _find_handovers(record: Record, indicator: Indicator) -> Iterator[ExcusedPeriod]:
-    """Yield the bad periods that may be role handovers.
+    """Yield the periods in which an indicator may have been bad only because a role, such as leader, changed hands.
 
-    They lie between good rounds, are shorter than a scrape interval, and several members changed during them.
+    They lie between good samples, are shorter than a scrape interval, and several members changed during them.
     """
     facts = JournalFacts(record.entries)
     every = facts.server_interval(SCRAPE)

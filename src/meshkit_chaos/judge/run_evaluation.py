@@ -38,7 +38,8 @@ FindingSource = Callable[[], Iterable[Finding]]
 def judge(record: Record, *, scenario: Scenario | None = None) -> Verdict:
     """Compute the verdict of one run from its record.
 
-    With ``scenario``, use its thresholds. If they differ from the recorded ones, the verdict is a what-if.
+    With ``scenario``, use its thresholds. If they differ from the recorded ones, the verdict is marked as hypothetical
+    (``what_if``).
     """
     started = record.started
     if started is None:
@@ -78,7 +79,7 @@ def judge(record: Record, *, scenario: Scenario | None = None) -> Verdict:
 def not_run_verdict(
     scenario: Scenario, *, run: str, reason: str, subject: Mapping[str, str], environment_class: str = ""
 ) -> Verdict:
-    """Return the verdict of a scenario that could not start, such as for a missing lever or a busy environment."""
+    """Return the verdict of a scenario that could not start, such as for an unsupported action or a busy environment."""
     finding = Finding(about="assumption", id="can-run", verdict="not-run", sentence=f"{scenario.id} was not run: {reason}")
     return Verdict(
         run=run,
@@ -144,11 +145,15 @@ def _collect_findings(record: Record, scenario: Scenario) -> Iterator[Finding]:
 
 
 def _is_control_run(record: Record) -> bool:
+    """Return whether the record is of a control run, which is a copy of a run without its faults."""
     return record.started is not None and record.started.control
 
 
 def _add_machine_finding(record: Record, others: Iterable[Finding]) -> tuple[Finding, ...]:
-    """Return the findings plus one on whether the machine had enough resources, which names those that it may affect."""
+    """Return the findings plus one on whether the test machine had enough CPU, memory and disk.
+
+    That one names the other findings that a shortage may have affected.
+    """
     findings = tuple(others)
     return (*findings, *_run_guarded(MACHINE_RESOURCES_ID, "assumption", partial(judge_machine_resources, record, findings)))
 
@@ -172,7 +177,11 @@ def _judge_objectives(record: Record, scenario: Scenario) -> Iterator[Finding]:
 
 
 def _judge_objective_by_id(record: Record, scenario: Scenario, name: str) -> list[Finding]:
-    """Evaluate the named objective, allowing for connect-only probes, idle waits and resource shortages."""
+    """Evaluate the named objective, and correct the result for known weaknesses of the measurement.
+
+    These are probes that only open a TCP connection, outages during waits without a fault, and resource shortages of the test
+    machine.
+    """
     findings = []
     for objective in (one for one in scenario.objectives if one.id == name):
         judge = partial(judge_objective, objective=objective, scenario=scenario)

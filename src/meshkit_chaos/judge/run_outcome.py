@@ -47,7 +47,10 @@ def judge_outcome(record: Record) -> Finding:
 
 
 def _abort_reasons(record: Record) -> list[str]:
-    """Return the reasons for an abort, followed by any takeovers of the journal. Without an abort, return none."""
+    """Return why a run was aborted, followed by why the watchdog or ``recover`` took over its journal, if they did.
+
+    Without an abort, return an empty list.
+    """
     aborts = [event.reason for _, event in record.of(ev.AbortDecided)]
     takeovers = [
         f"{'`recover`' if event.writer == 'recover' else f'the {event.writer}'} took over: {event.reason}"
@@ -102,7 +105,10 @@ def judge_steps(record: Record) -> Iterator[Finding]:
 
 
 def _completed_nodes(record: Record) -> set[str]:
-    """Return the ids of the plan nodes that ended as planned. An unmet condition counts only if the step may continue."""
+    """Return the ids of the operations in a run's plan, other than injections, that ended as planned.
+
+    A wait for an indicator that timed out counts only if its step may continue.
+    """
     assert record.started is not None
     nodes: dict[str, Node] = {node.id: node for node in record.started.plan.nodes}
     ended = {

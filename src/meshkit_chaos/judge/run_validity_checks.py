@@ -108,7 +108,10 @@ def judge_steady_state(record: Record, scenario: Scenario) -> Iterator[Finding]:
 
 
 def _baseline_span(record: Record) -> PhaseSpan | None:
-    """Return the baseline that was steady or, if none was, the whole time spent waiting for one."""
+    """Return the time span of the run's baseline phase, in which the system must be steady before the first fault.
+
+    If no attempt at a baseline was steady, return the whole time spent waiting for one.
+    """
     span = next((span for span in phase_spans(record) if span.phase == "baseline"), None)
     if span is None or all(event.held for _, event in _steady_state_checks(record, span)):
         return span
@@ -151,10 +154,10 @@ def _describe_no_steady_period(record: Record, scenario: Scenario) -> str:
 
 
 def _required_span(record: Record, scenario: Scenario, span: PhaseSpan) -> PhaseSpan:
-    """Return the part of the baseline in which no round may be unknown.
+    """Return the part of the baseline phase ``span`` in which no sample may be unknown.
 
-    With an injection offset, this is the period of ``steady_state.for`` right before the injection. Earlier rounds may be lost,
-    but must not be bad.
+    If the injection was delayed by an offset, this is the period of ``steady_state.for`` right before it. Earlier samples may
+    be lost, but must not be bad.
     """
     if record.started is None or not record.started.plan.moment.ns:
         return span
@@ -164,9 +167,10 @@ def _required_span(record: Record, scenario: Scenario, span: PhaseSpan) -> Phase
 def _steadiness_verdict(
     points: Sequence[IndicatorPoint], required: PhaseSpan, indicator: Indicator, live_failure: str, bad_fraction: float
 ) -> tuple[VerdictName, str]:
-    """Return the verdict and its explanation for one indicator's baseline points.
+    """Return whether an indicator stayed good in its samples before the first fault, as a verdict with an explanation.
 
-    Unknown points count only within ``required``. ``live_failure`` is the failure that the runner itself recorded, if any.
+    Unknown samples count only within ``required``. ``live_failure`` is the failure that the runner itself recorded, if any.
+    ``bad_fraction`` is the share of the time in which the indicator was bad.
     """
     name = indicator.name
     bad = [point for point in points if point.state == "bad"]
@@ -324,7 +328,7 @@ def assumption_finding(
     hint: str = "",
     indicator: str = "",
 ) -> Finding:
-    """Build a finding about an assumption."""
+    """Build a finding about a condition for a valid run, such as that the steady state held or a fault took effect."""
     return Finding(
         about="assumption", id=name, verdict=verdict, sentence=sentence, hint=hint, evidence=evidence, indicator=indicator
     )

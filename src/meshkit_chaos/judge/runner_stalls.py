@@ -48,7 +48,10 @@ def revert_delay(record: Record, since: int, until: int) -> int:
 
 
 def find_delayed_period(record: Record) -> ExcusedPeriod | None:
-    """Return the period from the first long stall that delayed a revert or later injection to the run's end, or None."""
+    """Return the part of a run whose timing a long stall of the runner process changed, or None.
+
+    It lasts from the first such stall that delayed a revert or a later injection to the end of the run.
+    """
     windows = sorted(fault_windows(record), key=lambda window: window.intended)
     steps = [
         (f"the injection of {injection.node}", injection.intended - _STALL_PROXIMITY_NS, injection.intended)
@@ -76,7 +79,10 @@ def find_delayed_period(record: Record) -> ExcusedPeriod | None:
 
 
 def find_late_revert(record: Record) -> str:
-    """Return the fault whose revert a stall delayed while the next injection stayed on schedule, or an empty string."""
+    """Return the plan node of a fault that was reverted late because the runner process stalled, or an empty string.
+
+    This counts only if the next injection stayed on its fixed schedule, so that the system had less time to recover.
+    """
     if record.started is None or not _has_fixed_schedule(record.started.plan.scenario.steps):
         return ""
     windows = fault_windows(record)
@@ -91,9 +97,9 @@ def find_late_revert(record: Record) -> str:
 
 
 def injection_overrun(record: Record, node: str) -> int:
-    """Return how much of the time before the next scheduled injection this injection itself took, in ns.
+    """Return how many ns the injection ``node`` took, which shortens the time until the next scheduled injection.
 
-    It is 0 if no step starts at a fixed time.
+    It is 0 if no step of the scenario starts at a fixed time.
     """
     if record.started is None or not _has_fixed_schedule(record.started.plan.scenario.steps):
         return 0

@@ -16,7 +16,7 @@ from meshkit_chaos.slo import PhaseName
 
 
 def find_phase_spans(record: Record, during: PhaseName | None, *, without_stalls: bool = False) -> tuple[PhaseSpan, ...]:
-    """Return the time spans of the phase ``during``, as ``stay`` objectives define it.
+    """Return the time spans of a run's phase ``during``, over which a ``stay`` (availability) objective is evaluated.
 
     The injection of a rolling fault lasts until its last member is back. A wait without an active fault counts as a hold only
     if the run never held a fault. A hold continues while another fault is injected or reverted. With ``without_stalls``, each
@@ -32,7 +32,7 @@ def find_phase_spans(record: Record, during: PhaseName | None, *, without_stalls
 
 
 def find_idle_waits(record: Record) -> tuple[PhaseSpan, ...]:
-    """Return the parts of waits that belong to no phase, because no fault was active."""
+    """Return the time spans in which a run waited between steps while no fault was active or being injected."""
     covered = _merge_spans([*find_phase_spans(record, "hold"), *find_phase_spans(record, "inject")])
     waits = [span for span in phase_spans(record) if span.phase == "hold"]
     if not waits:
@@ -44,7 +44,7 @@ def find_idle_waits(record: Record) -> tuple[PhaseSpan, ...]:
 
 
 def _hold_spans(record: Record, phases: Sequence[PhaseSpan]) -> tuple[PhaseSpan, ...]:
-    """Return the time in which a fault was held: during waits, or while another fault was injected or reverted."""
+    """Return the spans in which a fault was kept active: during waits, or while another was injected or reverted."""
     waits = [span for span in phases if span.phase == "hold"]
     held = _merge_spans([*_intended_fault_spans(record), *_rolling_fault_spans(record)])
     acting = [replace(span, phase="hold") for span in phases if _overlaps_faults(record, span)]
@@ -90,7 +90,7 @@ def _intersect_spans(spans: Sequence[PhaseSpan], others: Sequence[PhaseSpan]) ->
 
 
 def _intended_fault_spans(record: Record) -> Iterator[PhaseSpan]:
-    """Yield each fault's span from its intent to the start of its revert, or to the end of the record."""
+    """Yield each fault's time span from the start of its injection to the start of its revert, or to the record's end."""
     last = record.entries[-1].t if record.entries else 0
     for window in find_injections(record):
         end = last if window.revert_intended is None else window.revert_intended
@@ -115,7 +115,10 @@ def _active_fault_spans(record: Record) -> Iterator[PhaseSpan]:
 
 
 def _rolling_fault_spans(record: Record) -> Iterator[PhaseSpan]:
-    """Yield each rolling fault's span from its first intent until its last target is back, including pauses."""
+    """Yield the time span of each fault that targets members one after another, such as a rolling restart.
+
+    It lasts from the first injection until the last target is back, including pauses.
+    """
     by_step: dict[str, list[FaultWindow]] = {}
     for window in find_injections(record):
         if window.fault in CATALOGUE and CATALOGUE[window.fault].in_turn:

@@ -41,9 +41,10 @@ _MS = 10**6
 
 @dataclass(frozen=True, slots=True)
 class SampleSpan:
-    """The period that one sample represents, up to the next sample.
+    """The period that one sample of an indicator represents, up to the next sample, and its state.
 
-    ``sampled`` runs from the sample's first request to its last response. If it is None, the state applies to the whole period.
+    ``read_load`` runs from the sample's first request to its last response. If it is None, the state applies to the whole
+    period.
     """
 
     start: int
@@ -54,7 +55,10 @@ class SampleSpan:
 
 @dataclass(frozen=True, slots=True)
 class _Outage:
-    """Consecutive bad or doubtful sample spans, with the shortest (``least``) and longest (``most``) possible extent."""
+    """A period in which an indicator was continuously bad, or bad or unknown.
+
+    Sampling leaves its ends uncertain, so ``least`` and ``most`` hold its shortest and longest possible extent.
+    """
 
     start: int
     end: int
@@ -73,7 +77,10 @@ class _Outages(NamedTuple):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Tolerance:
-    """The rule for which outages are ignored: those up to ``given`` ns long or, by default, up to two rounds."""
+    """The rule for which short outages an objective ignores.
+
+    It ignores those up to ``given`` ns long or, if that is None, up to two sampling intervals of ``every`` ns.
+    """
 
     given: int | None
     every: int
@@ -96,14 +103,14 @@ class Tolerance:
         return longest > self.given
 
     def _exceeds_default(self, outage: _Outage) -> bool:
-        """Return whether an outage was seen for more than the two rounds that are tolerated by default."""
+        """Return whether an outage was seen for longer than the default tolerance of two sampling intervals."""
         return outage.end - outage.start > _TOLERATED_ROUNDS * self.every
 
 
 def judge_stay(record: Record, objective: Objective, indicator: Indicator) -> Finding:
-    """Evaluate one ``stay`` objective.
+    """Evaluate a ``stay`` objective, which limits the share of a run's phase in which an indicator may be bad.
 
-    If a runner stall may have moved the boundary of its phase, the verdict must hold either way.
+    If a stall of the runner process may have moved the boundary of the phase, the verdict must hold either way.
     """
     spans = find_phase_spans(record, objective.during)
     result = judge_stay_over(spans, record, objective, indicator)
@@ -128,9 +135,9 @@ def judge_stay(record: Record, objective: Objective, indicator: Indicator) -> Fi
 
 
 def _may_fit_the_planned_phase(record: Record, objective: Objective, share: Share) -> bool:
-    """Return whether the bad time may exceed the allowed share only because the run ended early.
+    """Return whether an indicator's bad time may exceed its allowed share of a phase only because the run ended early.
 
-    The plan limits the length of the hold phase only.
+    It might then fit within the phase's planned length. The plan limits the length of the hold phase only.
     """
     if not share.allowed or objective.during == "baseline" or record.started is None or outcome_of(record) == "completed":
         return False
@@ -145,7 +152,10 @@ def _may_fit_the_planned_phase(record: Record, objective: Objective, share: Shar
 
 
 def judge_stay_over(spans: Sequence[PhaseSpan], record: Record, objective: Objective, indicator: Indicator) -> Finding:
-    """Evaluate a ``stay`` objective over the given time spans, which need not be those of its phase."""
+    """Evaluate a ``stay`` objective, which limits the share of time that an indicator is bad, over the given spans.
+
+    They need not be those of the objective's own phase.
+    """
     if not spans:
         return objective_finding(
             objective, "inconclusive", f"{indicator.name} was not evaluated, because the run has no {objective.during} phase"
@@ -174,9 +184,9 @@ def judge_stay_over(spans: Sequence[PhaseSpan], record: Record, objective: Objec
 def _downgrade_if_stale(
     passed: Finding, record: Record, objective: Objective, points: Sequence[IndicatorPoint], tolerance: Tolerance
 ) -> Finding:
-    """Make a pass inconclusive if its values were old enough to hide an outage.
+    """Make a passed objective inconclusive if its indicator's values were old enough to hide an outage.
 
-    Rounds repeat the value of a slow recording rule or scrape job, so this can happen although no round is missing.
+    Samples repeat the value of a slow recording rule or scrape job, so this can happen although no sample is missing.
     """
     age = max((point.tick - point.start for point in points if point.state == "good"), default=0)
     usual = _TOLERATED_ROUNDS * tolerance.every
@@ -202,9 +212,9 @@ def _action_times(record: Record) -> list[int]:
 
 
 def _mask_revert_rounds(record: Record, points: Sequence[IndicatorPoint]) -> Sequence[IndicatorPoint]:
-    """Mark a single good round between bad ones as unknown if it overlaps the start of a revert.
+    """Mark a single good sample between bad ones as unknown if it was taken while a fault's revert began.
 
-    Such a round mixes responses from before and after the revert, so it must not split an outage in two.
+    Such a sample mixes responses from before and after the revert, so it must not split an outage in two.
     """
     undos = [undo for window in fault_windows(record) if (undo := window.revert_intended) is not None]
     known = list(points)
@@ -220,9 +230,9 @@ def _mask_revert_rounds(record: Record, points: Sequence[IndicatorPoint]) -> Seq
 
 
 def _tolerated_ns(objective: Objective, kind: IndicatorKind) -> int | None:
-    """Return the tolerated outage length in ns, or None for the default of two rounds.
+    """Return the longest outage in ns that an objective ignores, or None for the default of two sampling intervals.
 
-    An event is over in one round however bad it was, so by default none is tolerated.
+    An indicator that counts events is bad for only one sample however bad the event was, so by default nothing is tolerated.
     """
     if objective.tolerate is not None:
         return objective.tolerate.ns
@@ -230,12 +240,18 @@ def _tolerated_ns(objective: Objective, kind: IndicatorKind) -> int | None:
 
 
 def _belongs_to_phase(point: IndicatorPoint, span: PhaseSpan, kind: IndicatorKind) -> bool:
-    """Return whether a point is evidence about a phase. The value of a rule that was evaluated earlier is not."""
+    """Return whether an indicator's sample describes the time within a phase of the run.
+
+    The value of a recording rule that was evaluated before the phase does not.
+    """
     return span.start <= (point.start if kind == "state" else point.tick) and point.tick <= span.end
 
 
 def build_sample_spans(points: Sequence[IndicatorPoint], every: int, kind: IndicatorKind) -> Iterator[SampleSpan]:
-    """Yield the period that each point represents, and unknown periods where rounds are missing."""
+    """Yield the period that each sample of an indicator represents, and unknown periods where samples are missing.
+
+    ``every`` is the sampling interval in ns.
+    """
     for earlier, later in pairwise(points):
         if kind == "event":  # a counter's state applies to all the time since the earlier round
             yield SampleSpan(earlier.tick, later.tick, later.state)
@@ -257,7 +273,7 @@ def bad_share(points: Sequence[IndicatorPoint], span: PhaseSpan, *, every: int, 
 
 
 def _find_state_outages(samples: Sequence[SampleSpan]) -> _Outages:
-    """Group the sample spans of a state indicator into bad outages and bad-or-unknown outages."""
+    """Group an indicator's sample periods into outages, both the certain (bad) and the possible (bad or unknown) ones."""
     return _Outages(
         bad=tuple(_group_outages(samples, lambda cell: cell.state == "bad")),
         doubtful=tuple(_group_outages(samples, lambda cell: cell.state != "good")),
@@ -267,9 +283,10 @@ def _find_state_outages(samples: Sequence[SampleSpan]) -> _Outages:
 def _find_counter_outages(
     points: Sequence[IndicatorPoint], samples: Sequence[SampleSpan], spans: Sequence[PhaseSpan], every: int
 ) -> _Outages:
-    """Find the outages of a counter indicator.
+    """Find the outages of an indicator that is bad whenever a counter, such as of errors, increases.
 
-    Any time in which an increase may have occurred is doubtful. Only an increase that lies inside the phase is certain.
+    Any time in which an increase may have occurred is a possible (``doubtful``) outage. Only an increase that lies inside the
+    phase ``spans`` is certain.
     """
     possible = [when for point in points if point.state != "good" for when in point.rose or ((point.start, point.end),)]
     possible += [(cell.start, cell.end) for cell in samples if cell.state == "unknown"]
@@ -280,7 +297,10 @@ def _find_counter_outages(
 
 
 def _group_bursts(points: Sequence[IndicatorPoint], every: int) -> Iterator[list[IndicatorPoint]]:
-    """Yield groups of consecutive bad points. An unusually long span stands alone, because it may hide a break."""
+    """Yield groups of consecutive bad samples of a counter indicator.
+
+    A sample that covers much more than the interval ``every`` forms its own group, because it may hide a good period.
+    """
     burst: list[IndicatorPoint] = []
     for earlier, point in zip([*points[:1], *points], points, strict=False):
         alone = point.tick - earlier.tick > _GAP_ROUNDS * every or point.end - point.start > LONGEST_SPAN_ROUNDS * every
@@ -296,7 +316,10 @@ def _group_bursts(points: Sequence[IndicatorPoint], every: int) -> Iterator[list
 
 
 def _burst_outage(points: Sequence[IndicatorPoint], spans: Sequence[PhaseSpan]) -> _Outage:
-    """Convert a group of consecutive bad counter points to an outage with its shortest and longest extent."""
+    """Convert consecutive bad samples of a counter indicator to an outage with its shortest and longest possible extent.
+
+    ``spans`` are the phases being evaluated.
+    """
     first, last = min(point.end for point in points), max(point.start for point in points)
     most = (min(point.start for point in points), points[-1].end)
     inside = [
@@ -341,7 +364,7 @@ def _compute_share(
     allowed: float,
     action_times: Sequence[int] | None = None,
 ) -> Share:
-    """Compute the observed, bad and unknown time within the phases.
+    """Compute for how long an indicator was observed, bad and unknown within the phases in ``spans``.
 
     An outage's full length decides whether it is tolerated, but only its part inside a phase is counted. ``action_times`` are
     when injections and reverts began; None means that one ends each phase.
@@ -385,7 +408,7 @@ def share_verdict(share: Share, *, any_good: bool) -> VerdictName:
 
 
 def _pad_with_unknown(samples: Sequence[SampleSpan], spans: Sequence[PhaseSpan], every: int) -> tuple[SampleSpan, ...]:
-    """Add unknown time where a phase began before the first round or ended after the last one."""
+    """Add unknown periods to ``samples`` where the phases began before the first sample or ended after the last one."""
     first, last = (samples[0].start, samples[-1].end) if samples else (spans[-1].end, spans[-1].end)
     before = spans[0].start
     after = spans[-1].end
@@ -406,7 +429,10 @@ def _group_outages(samples: Sequence[SampleSpan], predicate: Callable[[SampleSpa
 
 
 def _build_outage(samples: Sequence[SampleSpan], before: SampleSpan | None, after: SampleSpan | None) -> _Outage:
-    """Build an outage from consecutive sample spans. The spans ``before`` and ``after`` bound its longest extent."""
+    """Build an outage from an indicator's consecutive bad or unknown sample periods.
+
+    The neighbouring periods ``before`` and ``after`` bound its longest possible extent.
+    """
     first, last = samples[0], samples[-1]
     least = (first.read_load[1] if first.read_load else first.start, last.read_load[0] if last.read_load else last.end)
     if least[1] <= least[0]:  # a single sample only shows that it was bad for an instant
@@ -435,7 +461,7 @@ def _overlap(start: int, end: int, span: PhaseSpan) -> int:
 
 
 def _format_bad_time(share: Share) -> str:
-    """Format the bad time that counts against a ``stay`` objective, as an interval if no time is unknown."""
+    """Format how long an indicator was bad beyond the tolerated outages, as a range if none of the time is unknown."""
     if share.unknown:  # the upper bound includes unknown time, which is reported separately
         return format_duration(share.bad)
     return (
@@ -465,7 +491,7 @@ def _build_stay_finding(
     points: Sequence[IndicatorPoint],
     spans: Sequence[PhaseSpan],
 ) -> Finding:
-    """Build the finding of a ``stay`` objective, with its explanation and hints."""
+    """Build the finding of a ``stay`` objective, which limits an indicator's share of bad time, with its hints."""
     name, during = indicator.name, objective.during
     if not points:
         sentence = f"{name} has no samples during {during}"

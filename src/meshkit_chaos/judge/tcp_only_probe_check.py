@@ -27,9 +27,10 @@ _SUCCESS = PROBE_SERIES[0]
 def discount_connect_only_probes(
     record: Record, scenario: Scenario, objective: Objective, *, result: Finding, judge: Callable[[Record], Finding]
 ) -> Finding:
-    """Make an objective's result inconclusive if it relies on connect-only probes of a paused member.
+    """Make an objective's result inconclusive if it relies on TCP connect probes of a paused member.
 
-    ``result`` is the objective's finding on the record, and ``judge`` evaluates the objective on another record.
+    The kernel accepts connections for a paused process, so such probes prove nothing. ``result`` is the objective's finding on
+    the record, and ``judge`` evaluates the objective on another record.
     """
     pauses = [window for window in fault_windows(record) if window.fault == "pause" and window.injected is not None]
     indicator = next((one for one in scenario.indicators if one.name == objective.indicator), None)

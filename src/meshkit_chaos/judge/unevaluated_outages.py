@@ -24,7 +24,10 @@ IDLE_WAIT_HINT: Final = (
 
 
 def add_idle_outage_hint(record: Record, scenario: Scenario, objective: Objective, result: Finding) -> Finding:
-    """Add a hint to a passed ``stay`` objective if its limits were missed during a wait without an active fault."""
+    """Add a hint to a passed ``stay`` (availability) objective if there was an outage that it does not evaluate.
+
+    That is an outage beyond its limits during a wait without an active fault.
+    """
     indicator = next((one for one in scenario.indicators if one.name == objective.indicator), None)
     only_stay = all(one.type.measures == "share" for one in scenario.objectives if one.indicator == objective.indicator)
     if result.verdict != "pass" or indicator is None or not only_stay or not (waits := find_idle_waits(record)):

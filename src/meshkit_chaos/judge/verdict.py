@@ -47,11 +47,11 @@ class Measurement(Struct, frozen=True, kw_only=True):
 
 
 class Share(Struct, frozen=True, kw_only=True):
-    """The measurement of a ``stay`` objective, in nanoseconds: the observed time, the bad time beyond what is tolerated, the
-    unknown time, and the longest outage.
+    """How long an indicator was bad during a phase of a run, as measured for a ``stay`` objective, in nanoseconds.
 
-    ``bad`` assumes that each sample holds until the next one. The true bad time is between ``least`` (if all unknown time was
-    good) and ``most`` (if all of it was bad).
+    It holds the observed time, the bad time beyond what is tolerated, the unknown time, and the longest outage. ``bad`` assumes
+    that each sample holds until the next one. The true bad time is between ``least`` (if all unknown time was good) and
+    ``most`` (if all of it was bad).
     """
 
     observed: int
@@ -136,7 +136,7 @@ class Blame(Struct, frozen=True, kw_only=True):
 
 
 class Strike(Struct, frozen=True, kw_only=True):
-    """One run that injected within a window: its injection offset, its verdict and its recovery time, in nanoseconds.
+    """One run's injection offset (its delay after the baseline), verdict and recovery time, in nanoseconds.
 
     If ``lo`` is None, no time was measured. If only ``hi`` is None, the time is more than ``lo``.
     """
@@ -149,11 +149,11 @@ class Strike(Struct, frozen=True, kw_only=True):
 
 
 class Strikes(Struct, frozen=True, kw_only=True):
-    """How the runs of a scenario covered its injection window, ordered by offset. Only runs that passed or failed count.
+    """How the runs of a scenario covered the window of possible injection times, ordered by offset in that window.
 
-    ``objective``: the objective whose times are listed, with its ``limit``. ``missed``: the longest part of the window without
-    an injection. ``depends``: whether the recovery time depends on the offset, at a significance level of 1 %. ``sentence``: a
-    summary for people.
+    Only runs that passed or failed count. ``objective``: the objective whose times are listed, with its ``limit``. ``missed``:
+    the longest part of the window without an injection. ``depends``: whether the recovery time depends on the offset, at a
+    significance level of 1 %. ``sentence``: a summary for people.
     """
 
     window: int

@@ -43,7 +43,10 @@ class _TooManySamples(Exception):
 
 @dataclass(frozen=True, slots=True)
 class _SkipCache:
-    """A cache of page content that is valid but unwanted: whole ``lines``, and the ``series`` part before a value."""
+    """A cache of the lines of Prometheus metrics pages that are valid but unwanted, so that parsing can skip them.
+
+    It holds whole ``lines``, and the ``series`` part before a value.
+    """
 
     lines: set[str] = field(default_factory=set)
     series: set[str] = field(default_factory=set)

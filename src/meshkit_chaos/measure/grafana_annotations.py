@@ -29,7 +29,7 @@ Connect = Callable[[], AbstractAsyncContextManager[ServerSession]]
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class _OpenMark:
-    """A queued request to create the annotation of a fault step. ``at`` is Unix time in ms."""
+    """A queued request to create the Grafana annotation that marks a fault's start. ``at`` is Unix time in ms."""
 
     node: str
     at: int
@@ -39,7 +39,7 @@ class _OpenMark:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class _CloseMark:
-    """A queued request to set the end time of a fault step's annotation. ``at`` is Unix time in ms."""
+    """A queued request to set the end time of a fault's Grafana annotation. ``at`` is Unix time in ms."""
 
     node: str
     at: int
@@ -47,7 +47,7 @@ class _CloseMark:
 
 
 class Annotator:
-    """A background writer of Grafana annotations for faults. ``on_entry`` queues them, and ``run`` posts them."""
+    """Writes Grafana annotations for a run's faults in the background. ``read`` queues them, and ``run`` posts them."""
 
     def __init__(self, connect: Connect) -> None:
         self._connect = connect
@@ -59,7 +59,7 @@ class Annotator:
         self._reported_causes: set[str] = set()
 
     def read(self, entry: ev.Entry) -> None:
-        """Queue the annotation update that a journal entry calls for, if any. Never blocks."""
+        """Queue a Grafana annotation update if a journal entry starts or ends a fault. Never blocks."""
         event = entry.event
         if isinstance(event, ev.RunStarted):
             self._wall_offset = event.wall_ns - entry.t

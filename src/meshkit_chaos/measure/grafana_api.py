@@ -83,7 +83,7 @@ class GrafanaProxy:
         return self._api.resolution
 
     async def fetch_info(self) -> ServerInfo | RequestFailure:
-        """Look up the data source, and return its version and range semantics."""
+        """Look up the Grafana data source, and return its version and whether its range selectors include their start."""
         found = await find_datasource(self._session, self._details)
         if isinstance(found, RequestFailure):
             return found
@@ -117,7 +117,7 @@ class GrafanaQuery:
         return 10**9
 
     async def fetch_info(self) -> ServerInfo | RequestFailure:
-        """Look up the data source, and return the version and range semantics that Grafana has for it."""
+        """Look up the data source in Grafana, and return its version and whether its range selectors include their start."""
         found = await find_datasource(self._session, self._details)
         if isinstance(found, RequestFailure):
             return found

@@ -13,9 +13,10 @@ from meshkit_chaos.slo import Duration, Goodness
 
 
 class IndicatorReading(Struct, frozen=True, kw_only=True):
-    """An indicator's state in one round, with an explanation. ``tick`` is the round's time, or None without a round.
+    """An indicator's good, bad or unknown state in one sample, with an explanation.
 
-    ``silent`` is true if the state is unknown because members that are under no fault did not respond.
+    ``tick`` is the sample's scheduled time, or None if there is no sample yet. ``silent`` is true if the state is unknown
+    because members that are under no fault did not respond.
     """
 
     indicator: str
@@ -27,11 +28,11 @@ class IndicatorReading(Struct, frozen=True, kw_only=True):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class GuardRailState:
-    """The state of one guard rail, which trips once its indicator has been continuously bad for ``bad_for``.
+    """The state of one guard rail (abort condition), which trips once its indicator has been bad for ``bad_for``.
 
-    Only a good round resets the timer. An unknown round does not, because missing data is no proof of health, and a system that
-    breaks its own metrics must not escape its guard rail. Nor does an unknown round count as bad. The timer pauses there, and
-    each bad round after the first adds the time since the previous round.
+    Only a good sample resets the timer. An unknown sample does not, because missing data is no proof of health, and a system
+    that breaks its own metrics must not escape its guard rail. Nor does an unknown sample count as bad. The timer pauses there,
+    and each bad sample after the first adds the time since the previous sample.
 
     The guard rail also trips if members do not respond for ``bad_for`` without interruption. Once tripped, it stays tripped.
     """
@@ -45,7 +46,7 @@ class GuardRailState:
     detail: str = ""
 
     def advance(self, reading: IndicatorReading) -> GuardRailState:
-        """Return the state after another reading. A reading of a round that was already seen changes nothing."""
+        """Return the guard rail's state after another reading of its indicator. One that is not newer changes nothing."""
         if self.tripped or reading.tick is None or (self.last_tick is not None and reading.tick <= self.last_tick):
             return self
         match reading.state:

@@ -68,7 +68,7 @@ class MachineSampler:
         self._sample_once()
 
     def _sample_once(self) -> None:
-        """Read the machine's load and emit it as a round, unless no time has passed since the last one."""
+        """Read the machine's load and pass the samples to the callback, unless no time has passed since the last reading."""
         start = self._clock.monotonic_ns()
         if start <= self._last:
             return

@@ -20,7 +20,11 @@ _PAGES_BETWEEN_REBUILDS: Final = 16
 
 
 class StableBlocks:
-    """The unchanging, unwanted blocks of one target's metrics page, in order. Each starts and ends with a newline."""
+    """A cache of the blocks of lines on one target's metrics page that never change and hold no wanted metric.
+
+    They are removed before the page is parsed, to save time. The blocks are in page order, and each starts and ends with a
+    newline.
+    """
 
     def __init__(self) -> None:
         self._blocks: list[tuple[bytes, bytes]] = []
@@ -43,7 +47,7 @@ class StableBlocks:
 
     @property
     def outdated(self) -> bool:
-        """Whether so much of the last page remained after stripping that rebuilding the blocks is worthwhile."""
+        """Whether the cached blocks of lines matched so little of the last metrics page that rebuilding them is worthwhile."""
         return self._pages_to_wait < 0 and self._rest > _REBUILD_GROWTH * self._learnt_rest
 
     def rebuild(self, page: bytes, is_stable: Callable[[str], bool]) -> None:

@@ -126,4 +126,5 @@ def _expand_url(url: str, variables: Mapping[str, str]) -> str:
 
 
 def _describe_error(error: Exception) -> str:
+    """Return the operating system's message for an OSError, or else the exception's text."""
     return (error.strerror if isinstance(error, OSError) else "") or str(error)

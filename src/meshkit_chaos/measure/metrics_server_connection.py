@@ -43,7 +43,7 @@ class ServerConnection:
 
     @property
     def lag(self) -> Duration:
-        """The longest time until the round that covers an instant has been read: two scrape intervals plus the lag."""
+        """The longest delay until the samples of an instant have been fetched: two scrape intervals plus the server's lag."""
         return self.external.sample_lag
 
     def _create_client(self) -> ServerClient:
@@ -62,7 +62,11 @@ class ServerConnection:
 
     @asynccontextmanager
     async def open(self, queries: Sequence[Query], *, on_round: OnTimedRound, note: OnEvent) -> AsyncIterator[ExternalSource]:
-        """Open a source of rounds for one run. Its connections are closed on exit."""
+        """Open a poller that fetches the series of ``queries`` from the metrics server during one run.
+
+        ``on_round`` receives each scrape round with its samples, and ``on_event`` the events for the journal. The connections
+        are closed on exit.
+        """
         external, server = self.external, self._create_client()
         async with server.client:
             members = self._members_by_label_value()

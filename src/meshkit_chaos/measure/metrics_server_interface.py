@@ -59,7 +59,10 @@ class RequestFailure:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ServerInfo:
-    """A metrics server's version and range semantics. ``notes`` lists mismatches with the environment file."""
+    """A metrics server's version, and whether its range selectors include a sample at the very start of the range.
+
+    ``notes`` lists mismatches with the environment file.
+    """
 
     version: str
     range_boundaries: RangeBoundaries
@@ -70,7 +73,7 @@ class SourceApi(Protocol):
     """A client for an external metrics server. Failures are returned as values, and only internal errors raise."""
 
     async def fetch_info(self) -> ServerInfo | RequestFailure:
-        """Return the server's version and range semantics."""
+        """Return the server's version, and whether its range selectors include a sample at the very start of the range."""
         ...
 
     async def now(self) -> int | RequestFailure:

@@ -55,11 +55,11 @@ _MAX_CLOCK_SYNC_NS: Final = 10**9
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class FetchConfig:
-    """What to fetch from an external metrics server during one run.
+    """The settings for what to fetch from an external metrics server, such as Prometheus, during one run.
 
     ``server`` is its URL, for the journal. ``selectors`` are fetched in addition to the scrape health series. ``metrics`` are
     the names that indicators read, and are reported if they are missing. ``past`` is how far the indicators look back, in ns.
-    ``indicator_selectors`` are used to name the matcher at fault when a selector matches nothing.
+    ``read`` holds the indicators' own selectors, which are used to name the matcher at fault when a selector matches nothing.
     """
 
     server: str
@@ -73,7 +73,10 @@ class FetchConfig:
 
 
 class ExternalSource:
-    """A poller of an external metrics server for one run. ``on_round`` receives the rounds in tick order."""
+    """Polls an external metrics server, such as Prometheus, for the samples of one run.
+
+    It groups them into rounds of one scrape of each member, which ``on_round`` receives in chronological order.
+    """
 
     def __init__(
         self,
@@ -103,11 +106,11 @@ class ExternalSource:
         self.trouble = ""
 
     def stop(self) -> None:
-        """Make ``run`` poll once more, emit the rounds that are due, and return."""
+        """Make ``run`` poll the metrics server once more, pass on the scrape rounds that are complete, and return."""
         self._stopped.set()
 
     async def run(self) -> None:
-        """Poll the server until stopped or cancelled. Rounds start from now, however long the first requests take."""
+        """Poll the metrics server until stopped or cancelled. Samples count from now, however long the first requests take."""
         self._begun = self._clock.monotonic_ns()
         if not await self._retry_until_success(self._initialize):
             return
@@ -146,7 +149,7 @@ class ExternalSource:
                 await self._stopped.wait()
 
     def _seconds_until_next_poll(self) -> float:
-        """Return how long to wait until the next round can be due by the server's clock."""
+        """Return how long to wait until the metrics server can have the next complete scrape round, by its own clock."""
         every = self._config.external.every.seconds
         due = self._assembler.next_due() if self._assembler is not None else None
         if due is None or self._offset is None:
@@ -156,7 +159,10 @@ class ExternalSource:
         return min(max(ahead / 10**9, every / 20), every)
 
     async def _initialize(self) -> RequestFailure | None:
-        """Fetch the server's version, measure its clock offset and create the assembler. Return the failure, if any."""
+        """Prepare for polling: fetch the server's version, measure its clock offset, and set up the grouping of samples.
+
+        Return the failure, if any.
+        """
         info = await self._api.fetch_info()
         if isinstance(info, RequestFailure):
             return info
@@ -229,9 +235,9 @@ class ExternalSource:
         return None
 
     async def _poll(self) -> RequestFailure | None:
-        """Fetch new samples and emit the rounds that are due. Return the failure, if any.
+        """Fetch new samples from the metrics server, and pass on the scrape rounds that are complete.
 
-        The requests run concurrently, so a slow server delays the poll only once.
+        Return the failure, if any. The requests run concurrently, so a slow server delays the poll only once.
         """
         if self._assembler is None or self._offset is None:
             return None
@@ -261,7 +267,7 @@ class ExternalSource:
         return None
 
     def _warn_if_slow(self, duration_ns: int) -> None:
-        """Report a slow response, because it delays the rounds. Report again only if it gets much slower."""
+        """Report a slow response of the metrics server, because it delays the samples. Report again only if much slower."""
         if duration_ns > max(_SLOW_RESPONSE_NS, self._config.external.every.ns, 2 * self._slowest_reported):
             self._slowest_reported = duration_ns
             self._report_once(
@@ -269,7 +275,7 @@ class ExternalSource:
             )
 
     async def _add_shared_target_health(self, result: FetchResult, window: SourceWindow) -> FetchResult | RequestFailure:
-        """Add the scrape health series of targets that export members' series but lack the member label."""
+        """Add ``up`` and the scrape duration of targets that export members' series but lack the member label themselves."""
         assert self._assembler is not None
         selector = shared_health_selector(self._assembler.find_shared_targets(result.series), self._select)
         if not selector:
@@ -302,13 +308,17 @@ class ExternalSource:
         return FetchResult(series=tuple(series for one in found for series in one.series), warnings=warnings)
 
     def _check_future_timestamps(self, result: FetchResult, now: int, doubts: dict[str, None]) -> None:
-        """Add a warning to ``doubts`` if samples are more than one interval ahead of the server's own clock."""
+        """Add a warning to ``warnings`` if samples are more than one interval ahead of the server's own time ``now``."""
         newest = max((series.times[-1] for series in result.series), default=0)
         if newest > now + self._config.external.every.ns:
             doubts[f"sample timestamps are {Duration(newest - now)} ahead of the source's own clock"] = None
 
     def _emit_rounds(self, fetched_until: int, doubt: str) -> None:
-        """Pass the rounds that are due to ``on_round``, and warn if the server scrapes less often than configured."""
+        """Pass the completed scrape rounds to ``on_round``, and warn if the server scrapes less often than configured.
+
+        ``fetched_until`` is the server time up to which samples were fetched. A non-empty ``warning`` from the server marks the
+        rounds as unreliable.
+        """
         assert self._assembler is not None
         assert self._offset is not None
         if doubt:
@@ -338,7 +348,7 @@ class ExternalSource:
         return error
 
     async def _report_missing_metrics(self, recent: SourceWindow) -> None:
-        """Report the metrics that never appeared, with similar names on the server. Runs once, after two rounds."""
+        """Report the queried metrics that never appeared, with similar names on the server. Runs once, after two scrapes."""
         if self._emitted < 2 or "missing" in self._reported:
             return
         self._reported.add("missing")

@@ -145,6 +145,7 @@ def _extract_error_message(body: bytes) -> str:
 
 
 def _describe_error(error: BaseException) -> str:
+    """Return an exception's message, or its type name if it has none. For a group, describe the first exception."""
     while isinstance(error, BaseExceptionGroup):
         error = error.exceptions[0]
     return str(error).strip() or type(error).__name__

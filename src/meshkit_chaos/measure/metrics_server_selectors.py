@@ -82,7 +82,7 @@ def _format_matcher(matcher: Matcher) -> str:
 
 
 def quote_promql_string(text: str) -> str:
-    """A PromQL string."""
+    """Return the text as a double-quoted PromQL string literal, with backslashes, quotes and newlines escaped."""
     escaped = text.replace("\\", "\\\\").replace('"', '\\"').replace("\n", "\\n")
     return f'"{escaped}"'
 
@@ -118,7 +118,7 @@ def split_window(window: SourceWindow, max_ns: int) -> Iterator[SourceWindow]:
 
 
 def required_history_ns(query: Query) -> int:
-    """Return how far before the first round a query needs samples, in ns.
+    """Return how far before the start of sampling a PromQL query needs samples, in ns.
 
     That covers its ranges, and the lookback if it reads a recording rule (a name with a colon), which may be evaluated less
     often than the members are scraped.

@@ -47,7 +47,7 @@ _MAX_ACCELERATED_CHECKS: Final = 8
 
 
 class _TimedResult(Struct, frozen=True, kw_only=True):
-    """The result and timing of one check of one member. ``doubt`` is the reason why the result is unknown, if it is.
+    """The result and timing of one probe request to one member. ``doubt`` is why the result is unknown, if it is.
 
     The member took between ``least`` and ``most`` seconds. The request was sent between ``left[0]`` and ``left[1]`` (monotonic
     ns), and ``delay`` names what delayed it.
@@ -73,9 +73,10 @@ class _PendingRound:
 
 
 class Prober:
-    """An open-loop scheduler of one probe. It emits rounds in tick order, each once all its results have arrived.
+    """Runs one probe against all members on a fixed schedule, without waiting for earlier checks to finish.
 
-    With ``timed``, stalls are measured precisely, and each duration is recorded with its bounds.
+    The results for each scheduled time form a round, which is emitted in order once all its results have arrived. With
+    ``timed``, stalls are measured precisely, and each duration is recorded with its bounds.
     """
 
     def __init__(
@@ -109,12 +110,12 @@ class Prober:
 
     @property
     def source(self) -> str:
-        """The source name of the probe's rounds, which is the probe's name."""
+        """The probe's name, under which its results are recorded as a source of samples."""
         return self._probe.name
 
     @property
     def skipped(self) -> int:
-        """The number of ticks that were skipped because they would have started too late."""
+        """The number of scheduled probe rounds that were skipped because they would have started too late."""
         return self._ticker.skipped
 
     def set_accelerated(self, *, enabled: bool) -> None:
@@ -132,7 +133,7 @@ class Prober:
         self._ticker.set_extra_interval(interval if enabled and interval < self._probe.every.ns else None)
 
     def stop(self) -> None:
-        """Start no new round. ``run`` returns once the outstanding results have arrived."""
+        """Start no new checks of the members. ``run`` returns once the outstanding results have arrived."""
         self._ticker.stop()
 
     async def run(self) -> None:
@@ -212,7 +213,7 @@ class Prober:
         return result.doubt or (f"the probe was late: {result.delay}" if gap else "")
 
     def _emit_round(self, pending: _PendingRound) -> None:
-        """Pass a completed round and its samples to ``on_round``."""
+        """Convert one round of probe results, one for each member, to samples and pass them to ``on_round``."""
         answers = {member: pending.results[member] for member in self._members}
         doubts = {member: doubt for member, answer in answers.items() if (doubt := self._find_doubt(member, answer))}
         known = {member: answer for member, answer in answers.items() if member not in doubts}

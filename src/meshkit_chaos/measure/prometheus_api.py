@@ -64,7 +64,7 @@ class PrometheusApi:
         return _RESOLUTION.get(self._flavour, _NS_PER_MS)
 
     async def fetch_info(self) -> ServerInfo | RequestFailure:
-        """Fetch the server's build information, and return its version and range semantics."""
+        """Fetch the server's build information, and return its version and whether its range selectors include their start."""
         answer = await self._session.request("GET", f"{self._prefix}/status/buildinfo")
         envelope = _decode_envelope(answer, self._session)
         if isinstance(envelope, RequestFailure):
@@ -151,7 +151,7 @@ def _parse_server_time(data: Any) -> int:
 
 
 def _parse_build_info(build_info: dict[str, Any], flavour: Flavour) -> ServerInfo:
-    """Derive the server's version, range semantics and configuration warnings from its build information."""
+    """Derive a Prometheus server's version, range selector boundaries and configuration warnings from its build info."""
     version = str(build_info.get("version") or "")
     application = str(build_info.get("application") or "")
     notes = []

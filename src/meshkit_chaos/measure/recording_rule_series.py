@@ -19,7 +19,7 @@ _Evaluation = tuple[str, str, int]
 
 
 class RuleSeriesTracker:
-    """A tracker of which series of recording rules and unrelated exporters are still live.
+    """Tracks which series of Prometheus recording rules and unrelated exporters have not ended yet.
 
     ``every`` is the scrape interval in ns, which is the shortest spacing that is expected of a series.
     """
@@ -34,7 +34,7 @@ class RuleSeriesTracker:
         self._until = 0
 
     def take(self, row: Row) -> None:
-        """Record the samples of a row. Rows must arrive in time order."""
+        """Note that each series in ``row`` had a sample at the row's time. Rows must arrive in time order."""
         for labels in row.header.labels:
             before = self._last.get(labels)
             newest = _LOOKBACK_NS if before is None else max(row.time - before, self._every)
@@ -46,7 +46,7 @@ class RuleSeriesTracker:
         self._until = 0
 
     def live_series(self, now: int) -> tuple[Header, ...]:
-        """Return the headers of the series that have not ended at ``now``."""
+        """Return the labels of the series that have not ended at ``now``, as one ``Header``, or nothing if there are none."""
         if now >= self._until:
             self._ends = {
                 labels: end

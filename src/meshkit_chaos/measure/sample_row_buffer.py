@@ -19,7 +19,11 @@ _TIME: Final = attrgetter("time")
 
 
 class RowBuffer:
-    """A time-ordered buffer of one member's rows, in server time. Released rows are remembered for ``kept`` ns."""
+    """A time-ordered buffer of one member's samples fetched from a metrics server, which removes duplicates.
+
+    A row holds the samples with one timestamp, in server time. Rows that were taken out are remembered for ``kept`` ns, to
+    recognise samples that arrive late.
+    """
 
     __slots__ = ("_headers", "_kept", "_late", "_released", "_waiting")
 
@@ -30,7 +34,7 @@ class RowBuffer:
         self._late: dict[int, Row] = {}
 
     def put(self, batches: Sequence[Sequence[Row]]) -> None:
-        """Merge rows into the buffer, replacing known values. Each batch holds series that were scraped together."""
+        """Merge rows of samples into the buffer, replacing known values. Each batch holds series that were scraped together."""
         first = min(rows[0].time for rows in batches)
         overlap: list[Row] = []
         while self._waiting and self._waiting[-1].time >= first:
@@ -45,7 +49,7 @@ class RowBuffer:
         self._waiting.extend(merged[time] for time in sorted(merged))
 
     def put_late(self, rows: Iterable[Row]) -> int:
-        """Record rows of intervals that were already released, and return how many of their samples are new.
+        """Note rows of samples whose time range has already left the buffer, and return how many samples are new.
 
         Each late sample is counted once.
         """

@@ -41,9 +41,9 @@ _PLAIN_NAME: Final = re.compile(r"[a-zA-Z_:][a-zA-Z0-9_:]*")
 
 
 def _select_check_runner(probe: Probe, check: RunCheck, check_from: Callable[[str], RunCheck] | None) -> RunCheck:
-    """Return the function that runs a probe's checks: from the client that the probe names, or else ``check``.
+    """Return the function that runs a probe's checks: ``check``, unless the probe must be sent from a named client.
 
-    Raises ValueError if the probe names a client and ``check_from`` is None.
+    ``check_from`` returns that function for a client. Raises ValueError if the probe names a client and ``check_from`` is None.
     """
     if not probe.asked_from:
         return check
@@ -115,11 +115,11 @@ class Sampler:
         self._stopped = False
 
     def subscribe_to_rounds(self, listener: Callable[[Round], None]) -> None:
-        """Call ``listener`` with every future round once it is recorded. Rounds of one source arrive in tick order."""
+        """Call ``listener`` with every future scrape or probe round once it is recorded, in order for each source."""
         self._round_listeners.append(listener)
 
     def add_event_listener(self, listener: Callable[[ev.AnyEvent], object]) -> None:
-        """Call ``listener`` with every past and future journal event of the sources, such as warnings."""
+        """Call ``listener`` with every past and future journal event that sampling produces, such as a server's warnings."""
         self._event_listeners.append(listener)
         for event in self._events:
             listener(event)
@@ -150,19 +150,19 @@ class Sampler:
         return [one for one in sources if one is not None]
 
     def stop(self) -> None:
-        """Start no new round. ``run`` returns once the current rounds are complete, which takes one timeout at most."""
+        """Start no new scrapes or probes. ``run`` returns once those in progress finish, which takes one timeout at most."""
         self._stopped = True
         for source in self._background_workers():
             source.stop()
 
     @property
     def skipped(self) -> dict[str, int]:
-        """The number of ticks, by source, that were skipped because the runner was late."""
+        """The number of scheduled scrapes or probe rounds that were skipped because the runner was late, by source."""
         probed = {prober.source: prober.skipped for prober in self._probers}
         return probed if self._scraper is None else {SCRAPE: self._scraper.skipped, **probed}
 
     def current_problem(self, source: str) -> str:
-        """Return why a source currently produces no rounds, or an empty string if no problem is known."""
+        """Return why the external metrics server currently delivers no samples for ``source``, or an empty string."""
         return self._source.trouble if self._source is not None and source == SCRAPE else ""
 
     def set_accelerated(self, source: str, *, enabled: bool) -> None:
@@ -184,7 +184,7 @@ class Sampler:
         )
 
     def _on_round(self, round_: Round, samples: MemberSamples) -> None:
-        """Record a round and notify the subscribers."""
+        """Record a completed scrape or probe round with its samples, and notify the subscribers."""
         self.recorder.add(round_, samples)
         if round_.source == SCRAPE:
             self._scrapes += 1
@@ -201,7 +201,7 @@ class Sampler:
                 self._publish_event(ev.MetricMissing(source=SCRAPE, metric=name, near=near))
 
     def _on_timed_round(self, round_: Round, samples: Mapping[str, TimedSamples]) -> None:
-        """Record a round of an external server, whose samples have their own timestamps, and notify the subscribers."""
+        """Record a scrape round from an external server, whose samples have their own timestamps, and notify subscribers."""
         self.recorder.add_timed(round_, samples)
         for listener in self._round_listeners:
             listener(round_)

@@ -40,7 +40,7 @@ class RegularScrapes(Struct, frozen=True, kw_only=True):
         return Table(self.last.header, array("q", [time - offset for time in self.times]), self.values)
 
     def update_target(self, targets: ScrapeTargets) -> None:
-        """Put the member's scrape target into the state that follows the last of these scrapes."""
+        """Update the status of the member's scrape target in ``targets`` as if each of these scrapes had been recorded."""
         self.columns.targets[0].at = self.befores[-1]
         targets.record_scrapes(self.last, self.columns, since=self.last.time)
 
@@ -48,9 +48,10 @@ class RegularScrapes(Struct, frozen=True, kw_only=True):
 def as_regular_scrapes(
     rows: Sequence[Row], columns: ScrapeColumns, targets: ScrapeTargets, *, slot_ns: int, until: int
 ) -> RegularScrapes | None:
-    """Return a member's rows in columnar form, or None if any scrape was mistimed, failed or changed its series.
+    """Return a member's rows of samples in columnar form for bulk processing, if all its scrapes were regular.
 
-    ``columns`` belongs to the first row, which must report exactly one target.
+    Return None if any scrape up to the time ``until`` was overdue, less than ``slot_ns`` after the previous one, failed or
+    changed its series. ``columns`` belongs to the first row, which must report exactly one target.
     """
     ((up, target),) = columns.ups
     times = [row.time for row in rows]
@@ -72,7 +73,11 @@ def as_regular_scrapes(
 
 
 def round_spans(members: Sequence[RegularScrapes], *, begin: int, slot_ns: int) -> Iterator[tuple[int, int, int]]:
-    """Yield three times for each round: the oldest scrape in use, the newest scrape, and the end of its scrapes."""
+    """Group the members' scrapes into rounds by time slots of ``slot_ns``, and yield three times for each round.
+
+    These are the start of the oldest scrape whose values are still in use, the start of the newest scrape, and the end of the
+    round's scrapes. The slots are counted from ``begin``.
+    """
     times = list(chain.from_iterable(one.times for one in members))
     ends = list(chain.from_iterable(one.ends for one in members))
     befores = list(chain.from_iterable(one.befores for one in members))

@@ -78,7 +78,7 @@ class ClockMap:
 
 
 class _MemberRow(Struct, frozen=True, gc=False):
-    """A row of samples, the member that it belongs to, and the targets whose scrapes it reports."""
+    """The samples of one member at one timestamp, with the Prometheus targets whose scrapes they report."""
 
     member: str
     row: Row
@@ -87,9 +87,9 @@ class _MemberRow(Struct, frozen=True, gc=False):
 
 @dataclass(slots=True)
 class _ExportedSeries:
-    """The series that one member currently exports, by scrape target.
+    """The series that one member currently exports, by Prometheus scrape target.
 
-    ``pending`` holds the rows received since the member's last scrape, which belong to the next scrape.
+    ``pending`` holds the rows of samples received since the member's last scrape, which belong to the next scrape.
     """
 
     by_target: dict[ScrapeTarget, tuple[Header, ...]] = field(default_factory=dict)
@@ -102,7 +102,10 @@ class _ExportedSeries:
     """
 
     def take(self, row: Row, scrapes: ScrapeColumns) -> int:
-        """Record a row, and return the oldest timestamp in the scrape that the row belongs to."""
+        """Add a member's samples with one timestamp, and return the oldest timestamp in the scrape that they belong to.
+
+        ``scrapes`` lists the targets whose ``up`` sample is in the row, which completes their scrape.
+        """
         if scrapes is self.steady_columns:
             return row.time
         self.pending.append(row)
@@ -115,7 +118,7 @@ class _ExportedSeries:
         return first.time
 
     def complete_scrape(self, targets: Iterable[ScrapeTarget]) -> None:
-        """Make the pending rows the current series of these targets."""
+        """Finish a scrape of these targets: the samples received since the last one now define the series they export."""
         headers = tuple(dict.fromkeys(row.header for row in self.pending))
         self.by_target.update(dict.fromkeys(targets, headers))
         self.headers = tuple(dict.fromkeys(chain.from_iterable(self.by_target.values())))
@@ -130,20 +133,23 @@ class _ExportedSeries:
 
 
 def _just_before(tick: int) -> int:
-    """Return the time at which series that are missing from a round are marked stale.
+    """Return the time one ns before ``tick``, at which series that are missing from a scrape round are marked stale.
 
-    It precedes the tick, because a sample at the tick itself may belong to the next round.
+    A sample at the tick itself may belong to the next round.
     """
     return tick - 1
 
 
 def _scraped_member(series: AttributedSeries) -> str:
-    """Return the member whose scrapes show that a series still exists; ``SHARED`` for a rule's series."""
+    """Return the member whose scrapes show that a series still exists, or ``SHARED`` (none) for a recording rule."""
     return SHARED if is_rule_metric(series.name) else series.member
 
 
 class RoundAssembler:
-    """A builder of rounds from fetched raw series. It uses scrapes at or after ``begin``, in server time."""
+    """Groups the raw samples fetched from Prometheus into rounds, each with the newest values of all members.
+
+    A round is created whenever some members have a new scrape. Only scrapes at or after ``begin``, in server time, are used.
+    """
 
     def __init__(self, schedule: ScrapeSchedule, *, begin: int) -> None:
         self._schedule = schedule
@@ -174,11 +180,11 @@ class RoundAssembler:
         return self._emitted_until - self._schedule.every
 
     def next_due(self) -> int | None:
-        """Return the server time up to which samples must be fetched for the next rounds; None before the first round."""
+        """Return the server time at which the next scrapes are complete and can be fetched; None before the first ones."""
         return self._emitted_until + self._schedule.every + self._schedule.lag if self._began else None
 
     def take(self, series: Iterable[RawSeries]) -> None:
-        """Buffer fetched series. Samples that are already buffered change nothing."""
+        """Buffer series fetched from the metrics server until their scrapes are due. Repeated samples change nothing."""
         fetched = [(self._register_series(raw.labels), raw) for raw in series if raw.times]
         if newly_ours := self.belonging.add_member_metrics(known for known, _ in fetched):
             self._buffers[SHARED].without(newly_ours)
@@ -197,7 +203,7 @@ class RoundAssembler:
             self._buffers[member].put(batches)
 
     def _drop_old_rows(self, member: str, times: Sequence[int], rows: list[Row]) -> list[Row]:
-        """Return the rows that are newer than the emitted rounds, and count the older ones that arrived late."""
+        """Return a member's rows of samples that are newer than everything emitted, and count older ones that came late."""
         if not self._began:
             return rows
         over = bisect_left(times, self._emitted_until)
@@ -220,9 +226,10 @@ class RoundAssembler:
         return known
 
     def emit_due_rounds(self, fetched_until: int, clock_map: ClockMap, doubt: str = "") -> Rounds:
-        """Yield a round for every scrape whose lag has passed, given samples up to server time ``fetched_until``.
+        """Yield a round with its samples for every scrape that is old enough to be complete on the metrics server.
 
-        A non-empty ``doubt`` is the reason why these rounds are unreliable.
+        Samples were fetched up to the server time ``fetched_until``, and ``clock_map`` converts that clock to the local one. A
+        non-empty ``warning`` is the reason why these rounds are unreliable.
         """
         slot_ns = max(1, self._schedule.every // _SLOTS_PER_INTERVAL)
         until = self._begin + (fetched_until - self._schedule.lag - self._begin) // slot_ns * slot_ns
@@ -240,7 +247,10 @@ class RoundAssembler:
         yield from self._emit_empty_rounds(until, self._carried, clock_map, doubt)
 
     def _find_regular_scrapes(self, rows: Mapping[str, Sequence[Row]], slot_ns: int) -> dict[str, RegularScrapes]:
-        """Return each member's scrapes if all were punctual, successful and unchanged; otherwise an empty dict."""
+        """Return each member's scrapes for bulk processing if all were on time, successful and had the same series.
+
+        Otherwise return an empty dict.
+        """
         if (
             rows[SHARED]
             or self._early
@@ -265,7 +275,10 @@ class RoundAssembler:
         return found
 
     def _emit_in_bulk(self, scrapes: Mapping[str, RegularScrapes], slot_ns: int, clock_map: ClockMap, doubt: str) -> Rounds:
-        """Yield the rounds of regular scrapes by the fast path. The first round carries the samples of all rounds."""
+        """Yield the rounds for scrapes that were all on time and successful, without processing each scrape separately.
+
+        The first round carries the samples of all rounds. A non-empty ``warning`` marks the rounds as unreliable.
+        """
         offset, error = clock_map.offset, clock_map.error
         self._newest = max(own.last.time for own in scrapes.values())
         samples = {}
@@ -280,7 +293,11 @@ class RoundAssembler:
             samples = {}
 
     def _emit_one_by_one(self, events: Sequence[_MemberRow], slot_ns: int, clock_map: ClockMap, doubt: str) -> Rounds:
-        """Yield the rounds of arbitrary rows by the general path, one group of scrapes at a time."""
+        """Group the members' rows of samples into scrape rounds, and yield each round with its samples.
+
+        This is the general path, which also handles late and failed scrapes. A non-empty ``warning`` marks the rounds as
+        unreliable.
+        """
         for group in self._group_into_rounds(events, slot_ns):
             tick = group[-1].row.time
             if self._is_ready(group, tick):
@@ -291,7 +308,7 @@ class RoundAssembler:
                 self._early += group
 
     def _is_ready(self, group: Sequence[_MemberRow], tick: int) -> bool:
-        """Return whether rounds may be emitted: every member was scraped once, or the startup wait is over."""
+        """Return whether scrape rounds may be emitted yet: every member was scraped once, or the startup wait is over."""
         if not self._ready and tick >= self._begin:
             scraped = {target for event in (*self._early, *group) for target in event.scrapes.targets}
             self._ready = (
@@ -300,9 +317,10 @@ class RoundAssembler:
         return self._ready
 
     def _emit_empty_rounds(self, until: int, waiting: list[_MemberRow], clock_map: ClockMap, doubt: str) -> Rounds:
-        """Yield rounds for the intervals in which no member was scraped.
+        """Yield a round for each scrape interval before ``until`` in which no member was scraped.
 
-        Each round consumes the ``waiting`` rows that precede it, such as samples of recording rules.
+        Each round consumes the ``waiting`` rows of samples that precede it, such as those of recording rules. A non-empty
+        ``warning`` marks the rounds as unreliable.
         """
         self._ready = self._ready or until > self._begin + _STARTUP_INTERVALS * self._schedule.every
         if self._ready:
@@ -314,7 +332,7 @@ class RoundAssembler:
             yield self._build_round(before, tick, clock_map, doubt)
 
     def _merge_rows(self, rows_by_member: Mapping[str, Sequence[Row]]) -> list[_MemberRow]:
-        """Merge all members' rows in time order. At equal times, shared rows follow the members' own rows."""
+        """Merge all members' rows of samples in time order. At equal times, rows that belong to no member come last."""
         found: list[_MemberRow] = []
         for member, own in rows_by_member.items():
             for header, rows in groupby(own, attrgetter("header")):
@@ -322,9 +340,10 @@ class RoundAssembler:
         return sorted(found, key=attrgetter("row.time"))  # stable sort, so shared rows stay last
 
     def _group_into_rounds(self, events: Iterable[_MemberRow], slot_ns: int) -> Iterator[list[_MemberRow]]:
-        """Split rows into one group per round, which ends with a scrape and has at most one scrape per target.
+        """Split rows of samples into one group for each scrape round, which spans at most one time slot of ``slot_ns``.
 
-        Rows after the last scrape are kept for the next call.
+        A group ends with a scrape, and has at most one scrape per target. Rows after the last scrape are kept for the next
+        call.
         """
         group, self._carried = self._carried, []
         trailing: list[_MemberRow] = []
@@ -352,7 +371,10 @@ class RoundAssembler:
         self._carried = [*group, *trailing]
 
     def _add_shared_row(self, event: _MemberRow) -> None:
-        """Record a row that belongs to no member. A scrape in it applies to all members without their own target."""
+        """Record samples that belong to no single member, such as those of a recording rule or a shared exporter.
+
+        A scrape that they report applies to all members without their own target.
+        """
         self._rules.take(event.row)
         if event.scrapes.targets:
             sharing = [exports for member, exports in self._exported.items() if not self.targets.has_own_target(member)]
@@ -384,10 +406,10 @@ class RoundAssembler:
     def _build_round(
         self, group: Sequence[_MemberRow], tick: int, clock_map: ClockMap, doubt: str
     ) -> tuple[Round, dict[str, TimedSamples]]:
-        """Build one round and its samples from a group of rows.
+        """Build the scrape round at server time ``tick``, with each member's samples, from a group of sample rows.
 
         Only members that were scraped or are overdue are updated, because in a large system a round has new data for few of
-        them.
+        them. A non-empty ``warning`` marks the round as unreliable.
         """
         offset, exported = clock_map.offset, self._exported
         rows: dict[str, list[Row]] = {}
@@ -420,7 +442,7 @@ class RoundAssembler:
         return round_, samples
 
     def _add_lateness_warning(self, doubt: str) -> str:
-        """Append a warning about late samples to ``doubt``, and reset their count."""
+        """Return ``earlier_warning`` plus a warning that samples arrived after the configured lag, and reset their count."""
         late, self._late_samples = self._late_samples, 0
         warning = f"{late} samples became visible more than {self._schedule.lag / 10**9:g}s after they were taken: raise `lag`"
         return f"{doubt}; {warning}" if doubt else warning

@@ -58,7 +58,10 @@ class ScrapeTarget(ScrapeStatus):
 
 
 class ScrapeColumns(Struct, frozen=True):
-    """The targets that a row reports on, with the column indexes of their ``up`` and scrape duration (``tooks``)."""
+    """The Prometheus targets whose scrapes a row of samples reports, with the positions of their health values.
+
+    ``ups`` and ``tooks`` hold the column indexes of their ``up`` and scrape duration samples.
+    """
 
     targets: tuple[ScrapeTarget, ...]
     ups: tuple[tuple[int, ScrapeTarget], ...]
@@ -102,14 +105,14 @@ class ScrapeTargets:
         return () if self._has_ups else tuple(sorted(self._job_instances))
 
     def is_expected(self, member: str) -> bool:
-        """Return whether a missing scrape of the member is a gap in the data."""
+        """Return whether the server should scrape this member, so that a missing scrape is a gap in the data."""
         return member not in self._optional or self.has_own_target(member) or member in self._series
 
     def has_own_target(self, member: str) -> bool:
         return bool(self._known[member])
 
     def columns_for(self, header: Header, member: str) -> ScrapeColumns:
-        """Return the targets that rows with this header report on, and register those that are new."""
+        """Return the scrape targets whose ``up`` series are among the columns in ``header``, and register new ones."""
         columns = self._columns.get((member, header))
         if columns is None:
             if len(self._columns) >= MAX_CACHED_HEADERS:
@@ -125,7 +128,10 @@ class ScrapeTargets:
         return columns
 
     def record_scrapes(self, row: Row, columns: ScrapeColumns, *, since: int) -> None:
-        """Update the status of the targets that a row reports on. ``since`` is the oldest timestamp of their samples."""
+        """Update the status of scrape targets from their ``up`` and scrape duration values in a row of samples.
+
+        ``since`` is the oldest timestamp of their samples.
+        """
         time, took = row.time, 0
         for index in columns.tooks:
             duration = self.lasted(row.values[index])
@@ -143,7 +149,7 @@ class ScrapeTargets:
         return round(ns) if 0.0 <= ns <= self._longest else self._every
 
     def is_single_target(self, member: str, columns: ScrapeColumns) -> bool:
-        """Return whether the columns report exactly one scrape, and the member has no other target."""
+        """Return whether a member has exactly one scrape target, and ``columns`` report only that target's scrape."""
         return len(columns.targets) == len(self._known[member]) == 1 and len(columns.tooks) <= 1
 
     def _relevant_targets(self, member: str) -> Sequence[ScrapeTarget]:

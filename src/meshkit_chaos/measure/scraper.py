@@ -32,7 +32,7 @@ OnRound = Callable[[Round, MemberSamples], None]
 
 
 class Scraper:
-    """An open-loop scraper of all members: each round starts at its tick, however long the previous one took."""
+    """Scrapes the metrics of all members concurrently on a fixed schedule, however long the previous scrape took."""
 
     def __init__(
         self,
@@ -57,11 +57,11 @@ class Scraper:
 
     @property
     def skipped(self) -> int:
-        """The number of ticks that were skipped because they would have started too late."""
+        """The number of scheduled scrapes that were skipped because they would have started too late."""
         return self._ticker.skipped
 
     def stop(self) -> None:
-        """Make ``run`` return once the current round is complete."""
+        """Make ``run`` return once the scrape in progress is complete."""
         self._ticker.stop()
 
     async def run(self) -> None:

@@ -17,9 +17,9 @@ from meshkit_chaos.promql.series import Labels, label
 
 
 class AttributedSeries(Struct, frozen=True):
-    """A server's series with the member that it belongs to; ``member`` is empty if there is none.
+    """A series from a metrics server, with the member that it belongs to; ``member`` is empty if there is none.
 
-    ``labels`` are the labels as they are recorded, and ``theirs`` are the labels on the server.
+    ``labels`` are the labels as they are recorded, and ``theirs`` are the original labels on the server.
     """
 
     labels: Labels

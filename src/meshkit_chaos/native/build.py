@@ -48,7 +48,10 @@ _TAIL_BYTES: Final = 400
 
 
 class BuildContext(Struct, frozen=True, kw_only=True):
-    """The context of a build. Paths are relative to ``base``, and ``seen`` holds this process's environment variables."""
+    """The surroundings in which a binary is built: base directory, log directory, environment variables and clock.
+
+    Paths are relative to ``base``. ``seen`` holds this process's environment variables.
+    """
 
     base: Path
     logs: Path

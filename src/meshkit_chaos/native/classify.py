@@ -36,7 +36,10 @@ _RUST_COMMIT: Final = re.compile(rb"/rustc/([0-9a-f]{40})/")
 
 
 class _Classification(Struct, frozen=True):
-    """A binary's class and the evidence for it. ``refusals`` lists why it is not native, and is empty for native code."""
+    """What kind of program a file is (native, JIT-compiled, script and so on), and the evidence for that.
+
+    ``refusals`` lists why it is not native, and is empty for native code.
+    """
 
     binary_class: BinaryClass
     toolchain: str = ""
@@ -127,7 +130,10 @@ def _ends_with_zip_archive(source: ByteSource) -> bool:
 
 
 def _classify_executable(source: ByteSource, image: ExecutableHeaders, scan: ScanResult) -> _Classification:
-    """Classify a parsed executable. Every reason against native code is reported, and the first determines the class."""
+    """Classify a parsed executable as native, JIT-compiled, embedding an interpreter, packed or unknown.
+
+    Every reason against native code is reported, and the first determines the class.
+    """
     against: list[tuple[BinaryClass, str]] = [
         *(("jit", reason) for reason in _find_jit_evidence(source, image, scan)),
         *(("embeds-interpreter", reason) for reason in _find_interpreter_evidence(image, scan.marks)),
@@ -180,7 +186,10 @@ def _find_interpreter_evidence(image: ExecutableHeaders, found: Mapping[str, int
 
 
 def _find_linked_runtimes(image: ExecutableHeaders, binary_class: str) -> Iterator[str]:
-    """Yield a reason for each linked library that puts a program in this class, such as ``libjvm`` for ``jit``."""
+    """Yield a message for each linked runtime library that puts a program in the non-native ``binary_class``.
+
+    An example is ``libjvm`` for ``jit``.
+    """
     for library in image.linked:
         name = library.rpartition("/")[2].lower()
         for prefix, of_class, description in toolchain_signatures.LIBRARIES:

@@ -61,7 +61,7 @@ class _Layout(Struct, frozen=True):
 
 
 class _Segment(Struct, frozen=True):
-    """An ELF program header. ``held`` is the segment's size in the file."""
+    """An ELF program header, which describes one segment. ``held`` is the segment's size in the file, in bytes."""
 
     kind: int
     flags: int

@@ -15,7 +15,10 @@ MAX_MEMBERS: Final = 250
 
 
 def assign_addresses(marker: str, names: Sequence[str]) -> dict[str, str]:
-    """Assign an IPv4 address to each name, in order. Raises ValueError if the subnet is too small."""
+    """Assign each name an IPv4 address, in order, in a private subnet derived from the environment's id ``marker``.
+
+    Raises ValueError if the subnet is too small.
+    """
     if len(names) > MAX_MEMBERS:
         raise ValueError(f"an isolated network supports at most {MAX_MEMBERS} members, but there are {len(names)}")
     first, second = hashlib.blake2s(marker.encode(), digest_size=2).digest()

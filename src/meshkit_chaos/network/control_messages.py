@@ -16,7 +16,7 @@ SOCKET: Final = "network.socket"
 
 
 class LabSettings(Struct, frozen=True, kw_only=True):
-    """The settings of an isolated network, passed as the argument of its process.
+    """The settings of an isolated test network of namespaces, passed as the argument of the process that hosts it.
 
     ``ports`` holds port numbers by member and port name. If ``tied`` is true, the process exits and removes its directory when
     its stdin closes, because no other process knows of it.
@@ -31,26 +31,29 @@ class LabSettings(Struct, frozen=True, kw_only=True):
 
 
 class SwitchReady(Struct, frozen=True, kw_only=True, tag_field="said", tag="ready"):
-    """The first line that the network's process prints once it is up. ``user`` means that it has its own user namespace."""
+    """The message that the process hosting an isolated network prints first, once the network is up.
+
+    ``user`` means that the process has its own user namespace.
+    """
 
     backend: Literal["userspace", "netem"]
     user: bool
 
 
 class ChangeRequest(Struct, frozen=True, kw_only=True, tag_field="asked", tag="change"):
-    """A request to add or remove a network fault layer."""
+    """A request to an isolated network's process to add or remove one fault's rules, such as delay or packet loss."""
 
     call: Shape | Unshape
 
 
 class CountsRequest(Struct, frozen=True, kw_only=True, tag_field="asked", tag="look"):
-    """A request for the active layers and their packet counts."""
+    """A request to an isolated network's process for its active network faults and how many packets each affected."""
 
 
 class SocketRequest(Struct, frozen=True, kw_only=True, tag_field="asked", tag="door"):
-    """A request for a socket inside a member's namespace.
+    """A request to an isolated network's process for a socket inside a member's network namespace.
 
-    The socket reaches that member without passing the switch, and other members as that member does.
+    The socket reaches that member directly, unaffected by network faults, and other members as that member does.
     """
 
     member: str
@@ -64,17 +67,20 @@ class NamespaceRequest(Struct, frozen=True, kw_only=True, tag_field="asked", tag
 
 
 class DoneReply(Struct, frozen=True, kw_only=True, tag_field="said", tag="done"):
-    """The reply to a request that succeeded."""
+    """The reply of an isolated network's process to a control request that succeeded."""
 
 
 class CountsReply(Struct, frozen=True, kw_only=True, tag_field="said", tag="in-force"):
-    """The packet counts of the active layers, by sending member and layer name."""
+    """The reply that lists how many packets each active network fault affected, by sending member and fault name."""
 
     layers: dict[str, dict[str, PacketCounts]]
 
 
 class ErrorReply(Struct, frozen=True, kw_only=True, tag_field="said", tag="refused"):
-    """The reply to a request that failed, or the first line of a network that could not be created."""
+    """The reply of an isolated network's process to a control request that failed.
+
+    The process also prints it as its first line if the network could not be created.
+    """
 
     reason: str
     hint: str = ""
@@ -85,7 +91,7 @@ Reply = DoneReply | CountsReply | ErrorReply | SwitchReady
 
 
 def decode_request(data: bytes) -> Request:
-    """Decode a control request. Raises msgspec.MsgspecError or ValueError."""
+    """Decode a JSON request on an isolated network's control socket. Raises msgspec.MsgspecError or ValueError."""
     request: Request = decode(data, Request)  # type: ignore[arg-type]  # a union is a type to msgspec
     return request
 
@@ -102,6 +108,6 @@ def members_of(request: Request) -> tuple[str, ...]:
 
 
 def decode_reply(data: bytes) -> Reply:
-    """Decode a control reply. Raises msgspec.MsgspecError or ValueError."""
+    """Decode a JSON reply from an isolated network's control socket. Raises msgspec.MsgspecError or ValueError."""
     reply: Reply = decode(data, Reply)  # type: ignore[arg-type]  # as above
     return reply

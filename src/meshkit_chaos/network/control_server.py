@@ -27,14 +27,14 @@ _MAX_CONNECTIONS: Final = 256
 
 
 class Shaper(Protocol):
-    """A backend that enforces link policies: the userspace switch or the kernel's netem."""
+    """A backend that applies network faults to the links between members: a userspace packet switch or kernel netem."""
 
     def change(self, call: Shape | Unshape) -> None:
-        """Add or remove a network fault layer. Raises OSError or ValueError."""
+        """Add or remove one network fault's rules on a member's outgoing links. Raises OSError or ValueError."""
         ...
 
     def layer_counts(self) -> dict[str, dict[str, PacketCounts]]:
-        """Return the packet counts of the active layers, by sending member and layer name."""
+        """Return how many packets each active network fault has seen and affected, by sending member and fault name."""
         ...
 
 
@@ -119,6 +119,7 @@ class ControlServer:
             return say.ErrorReply(reason=str(error)), []
 
     def _execute(self, request: say.Request) -> tuple[say.Reply, list[int]]:
+        """Execute a control request for the isolated network, and return the reply and the file descriptors to send."""
         match request:
             case say.CountsRequest():
                 return say.CountsReply(layers=self._shaper.layer_counts()), []

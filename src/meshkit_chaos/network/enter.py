@@ -25,7 +25,11 @@ def _raise_on_error(result: int, call: str) -> None:
 
 
 def main(report: int, namespaces: list[int], hosts: str, user: str, command: list[str]) -> None:
-    """Enter these namespaces, switch to ``user`` (``UID:GID:GROUP,…``, or empty for no change), and exec ``command``."""
+    """Enter the namespaces with these descriptors, switch to ``user``, and exec ``command``.
+
+    ``user`` is ``UID:GID:GROUP,…``, or empty for no change. The file ``hosts``, if given, replaces ``/etc/hosts``. ``error_fd``
+    is a pipe that closes on a successful exec.
+    """
     os.set_inheritable(report, False)
     libc = ctypes.CDLL(None, use_errno=True)
     for descriptor in namespaces:

@@ -24,9 +24,9 @@ def require_network_support(network: NetworkSettings) -> SwitchReady:
 
 
 async def _create_trial_network(network: NetworkSettings) -> SwitchReady:
-    """Start and stop a trial network. Raises CannotRun on failure.
+    """Start and stop a throwaway isolated network, to test that this machine supports one. Raises CannotRun on failure.
 
-    The trial process removes its own directory, so that none is left if this process is killed meanwhile.
+    Its process removes its own directory, so that none is left if this process is killed meanwhile.
     """
     folder = tempfile.mkdtemp(prefix="meshkit-chaos-trial-")
     try:
@@ -40,7 +40,7 @@ async def _create_trial_network(network: NetworkSettings) -> SwitchReady:
 
 
 def _stop_trial_process(process: subprocess.Popen[bytes]) -> None:
-    """Close the process's stdin, which makes it exit, and kill it if it does not."""
+    """Stop the process of a throwaway test network by closing its stdin, and kill it if it does not exit."""
     assert process.stdin is not None
     process.stdin.close()
     try:

@@ -45,6 +45,7 @@ class MemberTransport(httpx2.AsyncHTTPTransport):
         connected: list[str] = []
 
         async def trace(name: str, _: dict[str, Any]) -> None:
+            """Note whether the request had to open a new connection, from httpcore's trace events."""
             if name.startswith("connection.connect"):
                 connected.append(name)
 

@@ -85,6 +85,7 @@ class _Stream(httpcore2.AsyncNetworkStream):
         return self
 
     def get_extra_info(self, info: str) -> Any:
+        """Return the connection detail that httpcore requests by name, such as the socket, or None if it is unknown."""
         socket = self._writer.get_extra_info("socket")
         match info:
             case "ssl_object":

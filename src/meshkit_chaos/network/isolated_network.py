@@ -45,7 +45,7 @@ _SUCCESS_REPLIES: Final = (say.DoneReply, say.CountsReply)
 
 @dataclass(frozen=True, slots=True)
 class LaunchPrefix:
-    """The arguments to put before a command to run it in another network, and the descriptors that they need.
+    """The arguments to put before a command to run it in a member's network namespace, and the descriptors they need.
 
     The last argument names the user to run as, and is empty for the current user.
     """
@@ -75,10 +75,10 @@ class IsolatedNetwork:
     async def start(
         self, network: NetworkSettings, *, variables: Mapping[str, str], tied: bool = False
     ) -> tuple[subprocess.Popen[bytes], say.SwitchReady]:
-        """Start the network's process and return it once the network is up. Raises EnvironmentProblem.
+        """Start the process that hosts the isolated network, and return it once the network is up.
 
-        ``variables`` are the environment variables with its marker. If ``tied`` is true, it exits when this process ends for
-        any reason, and removes its directory.
+        ``variables`` are extra environment variables, which tag the process as part of its test environment. If ``tied`` is
+        true, it exits when this process ends for any reason, and removes its directory. Raises EnvironmentProblem.
         """
         settings = say.LabSettings(
             folder=str(self._folder),
@@ -126,11 +126,14 @@ class IsolatedNetwork:
         return self._folder / say.SOCKET
 
     async def change(self, call: Shape | Unshape) -> None:
-        """Add or remove a network fault layer on a member's links. Raises EnvironmentProblem."""
+        """Add or remove one network fault's rules, such as delay or loss, on a member's links. Raises EnvironmentProblem."""
         await self._request(say.ChangeRequest(call=call))
 
     async def layer_counts(self) -> dict[str, dict[str, PacketCounts]]:
-        """Return the packet counts of the active layers, by sending member and layer name. Raises EnvironmentProblem."""
+        """Return how many packets each active network fault has seen and affected, by sending member and fault name.
+
+        Raises EnvironmentProblem.
+        """
         reply, _ = await self._request(say.CountsRequest())
         assert isinstance(reply, say.CountsReply)
         return reply.layers
@@ -221,6 +224,7 @@ class IsolatedNetwork:
         )
 
     def _connect_to_switch(self, connection: socket.socket) -> None:
+        """Connect a Unix socket to the control socket of the process that hosts the isolated network."""
         folder_fd = os.open(self._folder, os.O_PATH | os.O_DIRECTORY)
         try:
             connection.connect(f"/proc/self/fd/{folder_fd}/{say.SOCKET}")
@@ -237,6 +241,7 @@ def _try_decode_reply(data: bytes) -> say.Reply | None:
 
 
 def _resolve_future(future: asyncio.Future[None]) -> None:
+    """Complete a future with None, unless it is already done."""
     if not future.done():
         future.set_result(None)
 

@@ -45,7 +45,10 @@ _NOT_PERMITTED: Final = frozenset({errno.EPERM, errno.EACCES})
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class _RunningNetwork:
-    """An isolated network that is up. ``serve`` runs forever, given the control descriptor and its request handler."""
+    """An isolated network that is up: its members' namespaces, and the backend that applies its faults.
+
+    ``serve`` runs the network forever, given the control socket's descriptor and the handler for its requests.
+    """
 
     backend: Literal["userspace", "netem"]
     namespaces: dict[str, int]
@@ -54,23 +57,26 @@ class _RunningNetwork:
 
 
 class _UserspaceShaper:
-    """A ``Shaper`` that applies link policies in the userspace switch."""
+    """Applies network faults, such as delay or loss, to the links of the userspace packet switch."""
 
     def __init__(self, switch: Switch, clock: Clock) -> None:
         self._switch = switch
         self._clock = clock
 
     def change(self, call: Shape | Unshape) -> None:
+        """Add or remove one network fault's rules in the userspace packet switch."""
         self._switch.fabric.change(call, self._clock.monotonic_ns())
 
     def layer_counts(self) -> dict[str, dict[str, PacketCounts]]:
+        """Return how many packets each active network fault has seen and affected, by sending member and fault name."""
         return self._switch.fabric.layer_counts(self._clock.monotonic_ns())
 
 
 def _create_network(settings: say.LabSettings, clock: Clock, *, home: int) -> _RunningNetwork:
-    """Create the network with the configured backend. Raises OSError.
+    """Create an isolated network of member namespaces with the configured backend. Raises OSError.
 
-    ``auto`` uses the userspace switch, and falls back to netem only if TUN devices are unavailable.
+    ``auto`` uses the userspace packet switch, and falls back to netem only if TUN devices are unavailable. ``home`` is the
+    descriptor of this process's own network namespace.
     """
     if settings.backend != "netem":
         try:
@@ -84,6 +90,7 @@ def _create_network(settings: say.LabSettings, clock: Clock, *, home: int) -> _R
 
 
 def _create_switch_network(settings: say.LabSettings, clock: Clock, *, home: int) -> _RunningNetwork:
+    """Create a network namespace with a TUN device for each member, connected by the userspace packet switch."""
     endpoints = create_endpoints(settings.addresses, mtu=settings.mtu, home=home)
     tun_fds = {name: endpoint.tun_fd for name, endpoint in endpoints.items()}
     switch = Switch(settings.addresses, tun_fds, clock, ports=settings.ports)
@@ -96,10 +103,12 @@ def _create_switch_network(settings: say.LabSettings, clock: Clock, *, home: int
 
 
 def _create_netem_network(settings: say.LabSettings, clock: Clock, *, home: int) -> _RunningNetwork:
+    """Create a network namespace for each member, connected by a kernel bridge whose faults use netem."""
     namespaces = create_bridged_namespaces(settings.addresses, mtu=settings.mtu, home=home)
     shaper = NetemShaper(settings.addresses, clock)
 
     def serve(control: int, on_control: Callable[[], None]) -> None:
+        """Handle control requests forever, and remove network faults when they expire."""
         while True:
             at = shaper.next_expiry()
             timeout = None if at is None else max(0, at - clock.monotonic_ns()) / 1e9
@@ -184,6 +193,7 @@ def _exit_when_stdin_closes(folder: Path) -> None:
     """
 
     def wait() -> None:
+        """Block until stdin is closed, then remove the network's directory and exit the process."""
         with contextlib.suppress(OSError):
             while os.read(sys.stdin.fileno(), 1):
                 pass
@@ -194,6 +204,7 @@ def _exit_when_stdin_closes(folder: Path) -> None:
 
 
 def _print_reply(reply: say.Reply) -> None:
+    """Write the network's startup result to stdout as one line of JSON, for the parent process."""
     sys.stdout.buffer.write(encode(reply) + b"\n")
     sys.stdout.buffer.flush()
 

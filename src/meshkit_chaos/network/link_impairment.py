@@ -27,7 +27,7 @@ _PARETO_DEVIATION: Final = math.sqrt(0.75)
 
 @dataclass(slots=True)
 class PacketCounter:
-    """Running counts of what happened to a layer's packets, over all its links."""
+    """Running counts of the packets that one network fault has seen, dropped, delayed or altered, over all its links."""
 
     seen: int = 0
     dropped: int = 0
@@ -37,6 +37,7 @@ class PacketCounter:
     corrupted: int = 0
 
     def counts(self) -> PacketCounts:
+        """Return an immutable snapshot of the packet counts."""
         return PacketCounts(
             seen=self.seen,
             dropped=self.dropped,
@@ -49,15 +50,16 @@ class PacketCounter:
 
 @dataclass(slots=True)
 class SharedRate:
-    """The state of a rate limit that a sender's links share under one layer: the time at which it can send again."""
+    """The state of one fault's bandwidth limit, which all of a sender's links share: when it can send again."""
 
     free_at: int = 0
 
 
 class LinkImpairment:
-    """One fault layer applied to one link. It tracks whether a loss burst is active, and when its last packet is due.
+    """Applies one network fault, such as loss, delay or corruption, to the packets on one link between two members.
 
-    ``ports`` are the sender's and the receiver's port if the policy applies to only one port.
+    It tracks whether a loss burst is active, and when its last packet is due. ``ports`` are the sender's and the receiver's
+    port if the fault applies to only one port.
     """
 
     def __init__(
@@ -84,7 +86,10 @@ class LinkImpairment:
         return matches_selector(self.policy.only, packet, self._ports)
 
     def process(self, packet: bytes, at: int) -> list[Arrival]:
-        """Apply the policy to a packet sent at the time ``at``, and return the resulting arrivals: none, one or two."""
+        """Apply the link's network fault to a packet sent at the time ``at``, and return the (arrival time, packet) pairs.
+
+        There are none if the packet is dropped, and two if it is duplicated.
+        """
         policy, tally = self.policy, self.tally
         if policy.only != "all" and not self.applies_to(packet):
             return [(at, packet)]

@@ -38,7 +38,7 @@ class _Layer:
 
 @dataclass(frozen=True, slots=True, order=True)
 class _DelayedPacket:
-    """A packet that awaits delivery at the time ``at``, with the delay that each layer added."""
+    """A packet that awaits delivery at the time ``at``, with the delay that each network fault added to it."""
 
     at: int
     number: int
@@ -47,7 +47,7 @@ class _DelayedPacket:
     delays: tuple[tuple[LayerKey, int], ...] = field(compare=False)
 
     def without(self, key: LayerKey, now: int) -> _DelayedPacket:
-        """Return this packet with the delay of the layer ``key`` removed, without moving its delivery into the past."""
+        """Return this packet without the delay that the network fault ``key`` added, but not due before ``now``."""
         saved = sum(delay for layer, delay in self.delays if layer == key)
         return replace(self, at=max(min(self.at, now), self.at - saved)) if saved else self
 
@@ -72,9 +72,9 @@ class Fabric:
     _next_expiry: int | None = None
 
     def change(self, call: Shape | Unshape, now: int) -> None:
-        """Add or remove a network fault layer. Adding an identical layer again only restarts its duration.
+        """Add or remove one network fault's rules on a member's links. Adding the same again only restarts its duration.
 
-        Raises ValueError if the policy names a port that a member does not have.
+        Raises ValueError if the fault names a port that a member does not have.
         """
         key = call.member, call.layer
         existing = self._layers.get(key)
@@ -106,7 +106,7 @@ class Fabric:
         self._rebuild_links((existing.on if existing is not None else {}) | links)
 
     def _policy_ports(self, link: Link, policy: LinkPolicy) -> PortPair:
-        """Return the policy's port number for the sender and the receiver of a link, empty for a side it does not cover."""
+        """Return the sender's and receiver's port to which a network fault is restricted, empty for a side without one."""
         if policy.only != "port":
             return NO_PORTS
         for member in policy.port_of:
@@ -118,24 +118,25 @@ class Fabric:
         return sender, receiver
 
     def _store_layer(self, key: LayerKey, layer: _Layer) -> None:
+        """Store an active network fault under its key, and update when the next one expires."""
         self._layers[key] = layer
         self._next_expiry = min(stored.until for stored in self._layers.values())
 
     def _remove_layer(self, key: LayerKey, now: int) -> None:
-        """Remove a layer, and take its delay off the packets that it holds."""
+        """Remove an active network fault, and take its delay off the packets that are still waiting for delivery."""
         layer = self._layers.pop(key)
         self._rebuild_links(layer.on)
         self._let_go(key, layer.on.keys(), now)
         self._next_expiry = min((left.until for left in self._layers.values()), default=None)
 
     def _let_go(self, key: LayerKey, links: Collection[Link], now: int) -> None:
-        """Take the delay that the layer ``key`` added off the held packets on these links."""
+        """Take the delay that the network fault ``key`` added off the packets that await delivery on these links."""
         if links and self._held:
             self._held = [held.without(key, now) if held.link in links else held for held in self._held]
             heapq.heapify(self._held)
 
     def _rebuild_links(self, links: Iterable[Link]) -> None:
-        """Recompute which layers apply to each of these links."""
+        """Recompute which active network faults apply to each of these links."""
         self.version += 1
         for link in links:
             self._links[link] = tuple((key, layer.on[link]) for key, layer in self._layers.items() if link in layer.on)
@@ -143,10 +144,11 @@ class Fabric:
                 del self._links[link]
 
     def is_shaped(self, link: Link) -> bool:
+        """Return whether any network fault is active on a link from one member to another."""
         return link in self._links
 
     def send(self, link: Link, packet: bytes, now: int) -> list[bytes]:
-        """Pass a packet through a link's layers, oldest first, and return the packets to deliver immediately.
+        """Pass a packet through a link's network faults, oldest first, and return the packets to deliver immediately.
 
         Delayed packets are held until they are due.
         """
@@ -172,7 +174,10 @@ class Fabric:
         return immediate
 
     def pop_due(self, now: int) -> list[Delivery]:
-        """Remove expired layers, and return the held packets that are due by ``now``, in order."""
+        """Remove expired network faults, and return the delayed packets that are due by ``now`` with their receivers.
+
+        The packets are in delivery order.
+        """
         if self._next_expiry is not None and self._next_expiry <= now:
             for key in [key for key, layer in self._layers.items() if layer.until <= now]:
                 self._remove_layer(key, now)
@@ -185,7 +190,7 @@ class Fabric:
         return out
 
     def _is_cut(self, link: Link, packet: bytes) -> bool:
-        """Return whether an active layer cuts the link for this packet, and count the drop if so."""
+        """Return whether an active network fault blocks the link for this packet, and count the drop if so."""
         for _, treatment in self._links.get(link, ()):
             if treatment.policy.cut and treatment.applies_to(packet):
                 treatment.tally.seen += 1
@@ -194,12 +199,15 @@ class Fabric:
         return False
 
     def next_event_at(self) -> int | None:
-        """Return the time by which ``pop_due`` must be called again, or None if nothing is pending."""
+        """Return when the next delayed packet is due or a network fault expires, or None if nothing is pending.
+
+        ``pop_due`` must be called again by then.
+        """
         first_held = self._held[0].at if self._held else None
         return min((at for at in (self._next_expiry, first_held) if at is not None), default=None)
 
     def layer_counts(self, now: int) -> dict[str, dict[str, PacketCounts]]:
-        """Return the packet counts of the active layers, by sending member and layer name."""
+        """Return how many packets each active network fault has seen and affected, by sending member and fault name."""
         out: dict[str, dict[str, PacketCounts]] = {}
         for (member, name), layer in sorted(self._layers.items()):
             if layer.until > now:

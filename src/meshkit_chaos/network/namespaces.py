@@ -25,7 +25,7 @@ MULTICAST_SUBNET: Final = "224.0.0.0/4"
 
 @dataclass(frozen=True, slots=True)
 class MemberEndpoint:
-    """The descriptors of a member's network namespace and of the switch's side of its TUN device."""
+    """The file descriptors of a member's network namespace and of the TUN device through which its packets are routed."""
 
     namespace: int
     tun_fd: int

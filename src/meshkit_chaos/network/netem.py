@@ -133,7 +133,7 @@ class _Layer:
 
 
 class NetemShaper:
-    """A ``Shaper`` that applies network fault layers as kernel netem settings, and removes them when they expire."""
+    """Applies network faults to the links between members as kernel netem settings, and removes them when they expire."""
 
     def __init__(self, addresses: Mapping[str, str], clock: Clock) -> None:
         self._addresses = {name: pack_address(address) for name, address in addresses.items()}
@@ -147,7 +147,7 @@ class NetemShaper:
             }
 
     def change(self, call: Shape | Unshape) -> None:
-        """Add or remove a network fault layer. Raises OSError, or ValueError for a policy that netem cannot apply."""
+        """Add or remove one network fault's rules. Raises OSError, or ValueError for a fault that netem cannot apply."""
         self.expire()
         key = call.member, call.layer
         existing = self._layers.get(key)
@@ -168,18 +168,18 @@ class NetemShaper:
         self._configure_links(touched)
 
     def next_expiry(self) -> int | None:
-        """Return the monotonic time at which the next layer expires, or None if there are no layers."""
+        """Return the monotonic time at which the next network fault expires, or None if none is active."""
         return min((layer.until for layer in self._layers.values()), default=None)
 
     def expire(self) -> None:
-        """Remove the layers that have expired."""
+        """Remove the network faults that have expired, and update the kernel's settings for their links."""
         now = self._clock.monotonic_ns()
         expired = [key for key, layer in self._layers.items() if layer.until <= now]
         links = {(key[0], receiver) for key in expired for receiver in self._layers.pop(key).call.towards}
         self._configure_links(links)
 
     def _configure_links(self, links: set[Link]) -> None:
-        """Update the kernel's netem settings for these links to match the active layers."""
+        """Update the kernel's netem settings for these links to match the active network faults."""
         if not links:
             return
         with _translate_netlink_errors():
@@ -187,7 +187,7 @@ class NetemShaper:
                 self._configure_link(link)
 
     def _configure_link(self, link: Link) -> None:
-        """Replace the traffic classes and filters of one link with those that its active layers require."""
+        """Replace the traffic classes and filters of one link with those that its active network faults require."""
         sender, receiver = link
         netlink, index = self._netlink, self._ports[receiver]
         first = list(self._addresses).index(sender) * _CLASSES_PER_SENDER
@@ -207,7 +207,10 @@ class NetemShaper:
             self._applied[link] = wanted
 
     def layer_counts(self) -> dict[str, dict[str, PacketCounts]]:
-        """Return the packet counts of the active layers, as the kernel has counted since each link was last configured."""
+        """Return how many packets each active network fault has seen and dropped, by sending member and fault name.
+
+        The kernel counts them from when each link was last configured.
+        """
         self.expire()
         out: dict[str, dict[str, PacketCounts]] = {}
         with _translate_netlink_errors():
@@ -295,7 +298,10 @@ def _netem_arguments(netem: Netem) -> dict[str, Any]:
 
 
 def queue_limit(netem: Netem) -> int:
-    """Return netem's queue limit in packets. With a rate limit, typical packets wait no longer than in the switch."""
+    """Return netem's queue limit in packets.
+
+    With a rate limit, it is chosen so that typical packets wait no longer than with the userspace backend.
+    """
     if not netem.rate:
         return _DEFAULT_QUEUE_PACKETS
     seconds = LONGEST_QUEUE_NS / 1e9 + netem.delay_us / 1e6

@@ -26,7 +26,10 @@ def seeded_random(name: str) -> Callable[[], float]:
 
 
 class Switch:
-    """A userspace switch between members. ``tun_fds`` holds the descriptor of each member's TUN device."""
+    """A userspace packet switch that forwards packets between members and applies network faults to them.
+
+    ``tun_fds`` holds the descriptor of each member's TUN device.
+    """
 
     def __init__(
         self,
@@ -73,7 +76,7 @@ class Switch:
             self._write(self._tun_fds[receiver], packet)
 
     def _update_routes(self) -> None:
-        """Rebuild the fast-path routes for links without faults, if the set of shaped links has changed."""
+        """Rebuild the direct routes for links without network faults, if the set of links with faults has changed."""
         if self._routes_version == self.fabric.version:
             return
         self._routes_version = self.fabric.version

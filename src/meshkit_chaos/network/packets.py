@@ -29,7 +29,10 @@ def is_multicast_or_broadcast(address: bytes) -> bool:
 
 
 def matches_selector(selector: Packets, packet: bytes, ports: PortPair = NO_PORTS) -> bool:
-    """Return whether a packet matches a policy's selector. Only the first fragment of a datagram has ports."""
+    """Return whether an IPv4 packet is of the kind that a network fault selects: all, TCP, UDP, DNS or a given port.
+
+    Only the first fragment of a datagram has ports.
+    """
     if selector == "all":
         return True
     if not destination(packet):

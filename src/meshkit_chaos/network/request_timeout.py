@@ -79,7 +79,7 @@ class Stopwatch:
 
     @property
     def elapsed(self) -> float:
-        """The most seconds that the member can have taken to respond."""
+        """The upper bound of the member's response time in seconds, including delays that may have been the tool's."""
         return self.counted + self.stalled + self.relayed
 
     @property
@@ -110,7 +110,7 @@ class Stopwatch:
         return f"{what} {_round_to_ms(seconds)}"
 
     def _account_elapsed(self) -> None:
-        """Attribute the time since the last update to the member, a stall, a relay or preparation."""
+        """Attribute the time since the last update to the member, a stall of this process, a proxy or request preparation."""
         self._timer.cancel()
         now = self._loop.time()
         passed, self._since = now - self._since, now
@@ -126,7 +126,7 @@ class Stopwatch:
             self.counted += passed
 
     def _schedule_next_step(self) -> asyncio.TimerHandle:
-        """Schedule the timer for the next step of the timeout."""
+        """Schedule the timer for the next slice of the request's timeout, which passes in steps so that stalls show."""
         if self._waiting_for:
             self._step = self._remaining_pause
         elif self._precise:
@@ -141,7 +141,11 @@ class Stopwatch:
         return max(self._timeout, LONGEST_PAUSE_S) - self.delay
 
     def _on_step_end(self) -> None:
-        """Handle the end of a timer step: abandon the request, ping its relay, expire, or schedule the next step."""
+        """Handle the end of one slice of a request's timeout.
+
+        Abandon the request if the tool has delayed it for too long, ping its relay (such as a port-forward), time it out, or
+        schedule the next slice.
+        """
         self._account_elapsed()
         if self._remaining_pause < 1e-6:
             self._finish(f"{self._waiting_for} did not respond in time" if self._waiting_for else self.cause)
@@ -157,9 +161,10 @@ class Stopwatch:
             self._timer = self._schedule_next_step()
 
     async def _ping_relay(self, ping: Ping) -> None:
-        """Ping the request's relay with the stopwatch paused, and abandon the request if the relay has failed.
+        """Ping the relay that carries the request, such as a port-forward, and abandon the request if it has failed.
 
-        A silent member and a hung relay are indistinguishable, so a slow request counts only once the relay has responded.
+        The stopwatch is paused meanwhile. A silent member and a hung relay are indistinguishable, so a slow request counts only
+        once the relay has responded.
         """
         _current.set(None)
         relay = _relays.setdefault(self._loop, {}).setdefault(self._waiting_for, _Relay())
@@ -172,7 +177,10 @@ class Stopwatch:
             self._timer = self._schedule_next_step()
 
     def _discount_relay_hang(self, *, until: float) -> None:
-        """Attribute the time before ``until`` to a hung relay, which may have held the request from the start."""
+        """Stop counting the time before ``until`` as the member's, because the request's relay was hung until then.
+
+        The relay, such as a port-forward, may have held the request from the start.
+        """
         doubtful = self.counted - max(0.0, self._loop.time() - until)
         if doubtful > 0:
             self.counted -= doubtful
@@ -180,7 +188,10 @@ class Stopwatch:
             self._pings_due = [self._timeout]
 
     def _finish(self, trouble: str) -> None:
-        """Stop the stopwatch and call ``expire``. ``trouble`` describes a failure in the tool, or is empty."""
+        """Stop the stopwatch and call its ``expire`` callback.
+
+        ``tool_failure`` describes a failure in the tool, or is empty.
+        """
         self._trouble = self._trouble or trouble
         self.stop()
         self._expire()
@@ -205,12 +216,15 @@ class Stopwatch:
         self._trouble = reason
 
     def set_relay(self, name: str, ping: Ping) -> None:
-        """Record the relay that the request passes through, and how to ping it."""
+        """Record the relay that the request passes through, such as a port-forward, and how to ping it."""
         self._relay = (name, ping)
 
 
 class _Relay:
-    """The ping history of one relay. Requests share one ping at a time, so that a slow relay gets no extra load."""
+    """The ping history of one relay that carries requests to members, such as a Kubernetes port-forward.
+
+    Requests share one ping at a time, so that a slow relay gets no extra load.
+    """
 
     def __init__(self) -> None:
         self._pinging: asyncio.Task[str] | None = None
@@ -248,9 +262,9 @@ class _Relay:
 
 
 class MemberTimeout:
-    """A timeout like ``asyncio.timeout`` that counts only the member's time.
+    """A timeout like ``asyncio.timeout`` that counts only the member's response time, and not delays in this tool.
 
-    Inside a request that already has a stopwatch, that stopwatch applies instead.
+    Inside a request that is already being timed, the outer timer applies instead.
     """
 
     stopwatch: Stopwatch
@@ -279,7 +293,10 @@ class MemberTimeout:
 
 @contextmanager
 def pause_stopwatch(what: str) -> Iterator[None]:
-    """Pause the current stopwatch while an unsent request waits for ``what``, such as "the Docker Engine"."""
+    """Pause the current request's timeout during the block, while the unsent request waits for something else.
+
+    ``what`` names that, such as "the Docker Engine" or a DNS lookup. The time does not count as the member's.
+    """
     stopwatch = _current_stopwatch()
     if stopwatch is None or not stopwatch.wait_for(what):
         yield
@@ -297,7 +314,7 @@ def report_tool_failure(reason: str) -> None:
 
 
 def register_relay(name: str, ping: Ping) -> None:
-    """Record that the current request passes through a relay, which is pinged if the response is slow."""
+    """Record that the current request passes through a relay, such as a port-forward, to ping if the response is slow."""
     if (stopwatch := _current_stopwatch()) is not None:
         stopwatch.set_relay(name, ping)
 

@@ -21,7 +21,11 @@ _DEFAULT_BRANCH_NAMES: Final = frozenset({"main", "master", "trunk"})
 
 
 def is_default_branch(branch: str, nightly: Mapping[str, str]) -> bool:
-    """Return whether a branch is the default one: unnamed, or the one in ``nightly``, else main, master or trunk."""
+    """Return whether a git branch is the project's default branch.
+
+    An empty name always is. Otherwise the default branch is the one named in ``nightly`` (the labels that identify nightly
+    runs) or, if that names none, main, master or trunk.
+    """
     return branch in ({nightly["branch"]} if "branch" in nightly else _DEFAULT_BRANCH_NAMES) or not branch
 
 
@@ -33,7 +37,11 @@ def is_release_branch(branch: str, nightly: Mapping[str, str]) -> bool:
 
 
 def tracked_branch(branch: str, *, nightly: Mapping[str, str], nightly_branches: Collection[str]) -> str:
-    """Return the branch under which a branch's failures are reported: itself, or ``OTHER_BRANCHES``."""
+    """Return the git branch under which failures on ``branch`` are reported.
+
+    The default branch, release branches and branches with nightly runs are reported under their own name. All others share the
+    placeholder ``OTHER_BRANCHES``.
+    """
     usual = any(fnmatchcase(branch, one) for one in DEFAULT_PROTECTED_BRANCHES)
     return branch if usual or branch in nightly_branches or is_default_branch(branch, nightly) else OTHER_BRANCHES
 
@@ -51,7 +59,10 @@ def is_same_branch(branch: str, other: str, *, nightly: Mapping[str, str]) -> bo
 
 
 def is_thread_on_branch(thread: Thread, branch: str, *, nightly: Mapping[str, str], nightly_branches: Collection[str]) -> bool:
-    """Return whether a notification thread is about a branch, which must come from ``tracked_branch``."""
+    """Return whether a thread of notifications reports failures on a git branch.
+
+    ``branch`` must come from ``tracked_branch``.
+    """
     reported = (
         tracked_branch(thread.named_branch, nightly=nightly, nightly_branches=nightly_branches)
         if thread.branch is None

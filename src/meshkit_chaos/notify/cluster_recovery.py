@@ -33,7 +33,11 @@ _FAILURE_LIMITS: Final = (10, 5000)
 def are_other_clusters_clean(
     history: HistoryReader, past: CauseHistory, causes: Sequence[Cause], *, branch: str, streak: int
 ) -> bool:
-    """Return whether each other cluster with these causes has since had ``streak`` clean results, or is retired."""
+    """Return whether recurring failures have also stopped in every other cluster in which they occurred.
+
+    A cluster qualifies if its newest ``streak`` results on ``branch`` are free of ``causes``, or if it no longer runs the
+    scenario.
+    """
     subject = {"branch": branch} if branch not in ("", OTHER_BRANCHES) else {}
     for cause in causes:
         names = (cause.scenario, *(was for was, now in past.renames.items() if now == cause.scenario))
@@ -55,7 +59,7 @@ def are_other_clusters_clean(
 
 
 def _find_affected_clusters(history: HistoryReader, past: CauseHistory, cause: Cause, query: ResultQuery) -> Iterator[str]:
-    """Yield the other clusters in which a failure cause occurred, the most recent first."""
+    """Yield the clusters, other than the current invocation's, in which a recurring failure occurred, newest first."""
     verdicts: tuple[VerdictName, ...] = ("inconclusive", "invalid", "not-run") if cause.kind in UNPROVEN_KINDS else ("fail",)
     seen = {"", cluster_of(past.invocation)}
     for newest in _FAILURE_LIMITS:

@@ -68,17 +68,17 @@ class Ticket(Struct, frozen=True, kw_only=True):
 class NotifyAction(Struct, frozen=True, kw_only=True):
     """A notification: one message to send to one channel, whose id in the routes file is ``channel``.
 
-    ``reason``: a sentence that explains why it goes to that channel. ``edits``: it replaces the thread's first message if the
-    channel supports that, and is otherwise a reply. ``loud``: it is sent at once and with mentions. ``not_before``: wall-clock
-    ns. ``replaces``: the keys of notifications that this one makes unnecessary. ``invocations``: the invocations whose results
-    it reports.
+    ``thread``: the key of its topic, such as one recurring failure. ``reason``: a sentence that explains why it goes to that
+    channel. ``edits``: it replaces the thread's first message if the channel supports that, and is otherwise a reply. ``loud``:
+    it is sent at once and with mentions. ``not_before``: wall-clock ns. ``replaces``: the keys of notifications that this one
+    makes unnecessary. ``invocations``: the invocations whose results it reports.
 
-    Later decisions read the other fields. ``causes``: the failure causes that it reports, the thread's own first. ``episode``:
-    how often the thread has started (from 1). ``turn``: its position in the episode (from 0). ``as_of``: the time of the gate
-    decision that it reports (wall-clock ns; 0 for other notifications). ``branch``: the branch under which its causes are
-    reported (see ``branches``), or None if they have no branch or an earlier version created it. ``build``: for a gate
-    decision, the commit date and the test time, which order builds. ``area``: the project's area in a shared history; empty for
-    the first project, and for notifications from earlier versions.
+    Later decisions read the other fields. ``causes``: the recurring failures that it reports, the thread's own first.
+    ``episode``: how often the thread's failure has started (from 1). ``turn``: its position in the episode (from 0). ``as_of``:
+    the time of the gate decision that it reports (wall-clock ns; 0 for other notifications). ``branch``: the git branch under
+    which its causes are reported (see ``branch_tracking``), or None if they have no branch or an earlier version created it.
+    ``build``: for a gate decision, the commit date and the test time, which order builds. ``area``: the project's namespace in
+    a history that several projects share; empty for the first project, and for notifications from earlier versions.
     """
 
     key: str
@@ -103,9 +103,9 @@ class NotifyAction(Struct, frozen=True, kw_only=True):
     area: str = ""
 
     def qualify_key(self, key: str) -> str:
-        """Append the project's area to a key, for use in an external service.
+        """Append the project's namespace (``area``) to a notification or thread key, for use in an external service.
 
-        Keys are unique only within a project, and projects may share a service.
+        Keys are unique only within a project, and several projects may share a service such as Slack.
         """
         return f"{key}@{self.area}" if self.area else key
 
@@ -139,7 +139,7 @@ class Delivery(Struct, frozen=True, kw_only=True):
 
     @property
     def display_state(self) -> DisplayState:
-        """The state to show to users, which is ``dropped`` for a dead notification that a user gave up."""
+        """The delivery state to show to users: ``dropped`` if a user discarded the undeliverable notification."""
         gave_up = self.state == "dead" and self.receipt is not None and self.receipt.did == DROPPED
         return "dropped" if gave_up else self.state
 
@@ -169,9 +169,9 @@ class MaybeDelivered(Struct, frozen=True, kw_only=True):
 
 
 class Rejected(Struct, frozen=True, kw_only=True):
-    """The outcome of a send attempt that failed permanently, because of a wrong token, channel or content.
+    """The outcome of an attempt to send a notification that failed permanently: a wrong token, channel or content.
 
-    ``who`` must fix the problem, and ``hint`` explains how.
+    ``who`` names the party that must fix the problem, and ``hint`` explains how.
     """
 
     why: str
@@ -190,11 +190,11 @@ class Found(Struct, frozen=True, kw_only=True):
 
 
 class NotFound(Struct, frozen=True, kw_only=True):
-    """The result of a lookup that did not find the notification in what the channel shows so far."""
+    """The result of searching a channel for a possibly delivered notification, when it is not visible there (yet)."""
 
 
 class LookupFailed(Struct, frozen=True, kw_only=True):
-    """The result of a lookup that the channel does not support or did not respond to."""
+    """The result of searching a channel for a possibly delivered notification, when the search is unsupported or fails."""
 
     why: str
     retry: bool = False

@@ -1,8 +1,8 @@
-"""The decision of which notifications to send about failure causes: first failure, change, reminder and recovery.
+"""The decision of which notifications to send about recurring failures: first failure, change, reminder and recovery.
 
-A thread starts with an urgent message at the first failure, or at the n-th consecutive result that proves nothing. While the
-failure continues, one reminder waits in the outbox and is replaced by the next, so that users get at most one in
-``digest_every``. The thread ends after ``close_after`` consecutive passes. Until then, a single pass appears only in the
+A thread starts with an urgent message at the first failure, or at the n-th consecutive result that is neither a pass nor a
+fail. While the failure continues, one reminder waits in the outbox and is replaced by the next, so that users get at most one
+in ``digest_every``. The thread ends after ``close_after`` consecutive passes. Until then, a single pass appears only in the
 summary.
 """
 
@@ -50,9 +50,9 @@ from meshkit_chaos.notify.settings import Routing
 
 @dataclass(frozen=True, kw_only=True)
 class ChannelContext:
-    """The inputs for deciding one channel's notifications about one invocation.
+    """The inputs for deciding which notifications one channel gets about the results of one invocation.
 
-    ``threads``: the channel's earlier notifications. ``now``: wall-clock ns.
+    ``threads``: the channel's earlier notifications, grouped by topic. ``now``: wall-clock ns.
     """
 
     routing: Routing
@@ -80,16 +80,16 @@ class ChannelContext:
 
     @cached_property
     def branch_threads(self) -> dict[str, Thread]:
-        """The failure threads of this invocation's branch, by key."""
+        """The channel's notification threads about failures on this invocation's git branch, by thread key."""
         return self.on(self.branch)
 
     @cached_property
     def cause_threads(self) -> dict[str, Thread]:
-        """The threads whose last notification reports a cause. This excludes the many nightly summaries."""
+        """The channel's notification threads about failures, by thread key. This excludes the many nightly summaries."""
         return {key: one for key, one in self.threads.items() if one.deliveries[-1].action.causes}
 
     def on(self, branch: str) -> dict[str, Thread]:
-        """Return the failure threads of a branch, by key."""
+        """Return the channel's notification threads about failures on a git branch, by thread key."""
         nightly, nightly_branches = self.past.nightly, self.past.kept
         return {
             key: one
@@ -98,9 +98,9 @@ class ChannelContext:
         }
 
     def thread_for(self, cause: Cause) -> Thread:
-        """Return the thread of a failure cause on this branch, or a new empty thread with an unused key.
+        """Return the notification thread about a recurring failure on this branch, or a new empty one with an unused key.
 
-        Threads are matched by their cause, because a thread's key may predate a rename of the scenario.
+        Threads are matched by their failure cause, because a thread's key may predate a rename of the scenario.
         """
         found = next((one for _, one in sorted(self.branch_threads.items()) if one.causes[:1] == (cause,)), None)
         usual = [cause.key] if is_default_branch(self.branch, self.past.nightly) else []
@@ -109,19 +109,20 @@ class ChannelContext:
 
     @cached_property
     def shown(self) -> frozenset[Cause]:
-        """The failure causes that occur in this invocation."""
+        """The signatures (causes) of the failures that occurred in this invocation."""
         return frozenset(one.cause for one in self.occurrences)
 
     @cached_property
     def known(self) -> frozenset[Cause]:
-        """The causes that were already reported for this invocation, whether or not the messages were delivered."""
+        """The failure causes that this channel already has notifications about for this invocation, delivered or not."""
         actions = (one.action for thread in self.threads.values() for one in thread.deliveries)
         return frozenset(cause for one in actions if self.invocation in one.invocations for cause in one.causes)
 
     def reason(self, occasion: Occasion, occurrences: Sequence[Occurrence], *, branch: str = "") -> str:
-        """Return why an event is routed to this channel, or "" if it is not. A tracker gets all updates of its tickets.
+        """Return a sentence that explains why an event about these failures is routed to this channel, or "" if it is not.
 
-        ``branch``: the branch that the event is about, if it is not the invocation's.
+        An issue tracker gets all updates of its tickets, even without a matching route. ``branch``: the git branch that the
+        event is about, if it is not the invocation's.
         """
         topic = RoutedEvent(
             occasion=occasion,
@@ -190,7 +191,7 @@ def _assign_to_threads(
 
 
 def _is_first_on_tag(view: ChannelContext, occurrence: Occurrence) -> bool:
-    """Return whether this is the first time that the tested git tag misses this objective."""
+    """Return whether this is the first time that the build with the tested git tag fails this objective (SLO)."""
     tag = view.past.invocation.subject.get("tag")
     if view.branch != OTHER_BRANCHES or not tag or occurrence.cause.kind in UNPROVEN_KINDS or occurrence.cause in view.known:
         return False
@@ -199,9 +200,9 @@ def _is_first_on_tag(view: ChannelContext, occurrence: Occurrence) -> bool:
 
 
 def _has_returned(view: ChannelContext, thread: Thread, occurrence: Occurrence) -> bool:
-    """Return whether a cause had recovered and is back, while another cause kept its thread open.
+    """Return whether a failure had stopped and is back, while another failure kept their notification thread open.
 
-    The other cause may belong to a deleted scenario, for example.
+    The other failure may belong to a deleted scenario, for example.
     """
     if (
         len(thread.members) < 2
@@ -215,9 +216,10 @@ def _has_returned(view: ChannelContext, thread: Thread, occurrence: Occurrence) 
 
 
 def _replaces_cause(view: ChannelContext, thread: Thread, occurrence: Occurrence) -> bool:
-    """Return whether the scenario now fails in a different way, and the thread's causes no longer occur.
+    """Return whether a new failure takes the place of those that a notification thread reports.
 
-    A result that proves nothing cannot show that.
+    It does if the same scenario now fails in a different way, and the reported failures no longer occur. A result that is
+    neither a pass nor a fail cannot show that.
     """
     if occurrence.cause.kind in UNPROVEN_KINDS:
         return False
@@ -227,7 +229,7 @@ def _replaces_cause(view: ChannelContext, thread: Thread, occurrence: Occurrence
 
 
 def _joins_storm(thread: Thread, occurrence: Occurrence) -> bool:
-    """Return whether a failure belongs to the storm (group of related failures) that a thread reports."""
+    """Return whether a failure belongs to the group of related failures (storm) that a notification thread reports."""
     return thread.storm_cause is not None and belongs_to_storm(occurrence, thread.storm_cause)
 
 
@@ -256,7 +258,7 @@ def _decide_first_failure(view: ChannelContext, storm: Storm) -> Iterator[Notify
 
 
 def _count_reopenings(view: ChannelContext, thread: Thread) -> int:
-    """Return how often in a row the failure has returned soon after it was resolved, counting a return now."""
+    """Count how often in a row a thread's failure has returned soon after it was resolved, including its return now."""
     last = thread.last
     if last is None or last.occasion != "recovered":
         return 0
@@ -270,7 +272,7 @@ def _is_flapping(view: ChannelContext, reopenings: int) -> bool:
 
 
 def _decide_changed(view: ChannelContext, thread: Thread, occurrences: Sequence[Occurrence]) -> Iterator[NotifyAction]:
-    """Yield the notification that an open thread's failure has changed or gained further causes."""
+    """Yield the notification that an already reported failure has changed, or that further failures have joined it."""
     why = view.reason("changed", occurrences)
     if not why:
         return
@@ -326,9 +328,10 @@ def _decide_still_failing(view: ChannelContext, thread: Thread, occurrences: Seq
 
 
 def _decide_recovery(view: ChannelContext, thread: Thread) -> Iterator[NotifyAction]:
-    """Yield the notification for an open thread whose causes did not occur in this invocation.
+    """Yield the recovery notification, if one is due, for a reported failure that did not occur in this invocation.
 
-    After enough consecutive passes, it reports the recovery. Before that, it replaces an outdated reminder that is waiting.
+    After enough consecutive passes, the notification reports the recovery. Before that, it replaces an outdated "still failing"
+    reminder that is waiting to be sent.
     """
     members = thread.members
     if not thread.open or not any(_is_recovery_evidence(one, thread) for one in view.past.results):
@@ -383,7 +386,10 @@ def _decide_recovery(view: ChannelContext, thread: Thread) -> Iterator[NotifyAct
 
 
 def _is_recovery_evidence(result: PastScenario, thread: Thread) -> bool:
-    """Return whether a result is clean of one of the thread's causes, and newer than the last reported failure."""
+    """Return whether a scenario result is evidence that a failure reported in a notification thread has stopped.
+
+    The result must be free of that failure, and newer than the last reported one.
+    """
     members = thread.causes_by_scenario.get((result.scenario, result.environment_class), ())
     return result.at > thread.failed_at and any(clears_cause(result, one) for one in members)
 
@@ -391,7 +397,10 @@ def _is_recovery_evidence(result: PastScenario, thread: Thread) -> bool:
 def _build_details(
     view: ChannelContext, thread: Thread, cause: Cause, occurrences: Sequence[Occurrence], members: tuple[Cause, ...] = ()
 ) -> CauseDetails:
-    """Collect the data from which a message about a failure cause is built."""
+    """Collect the data from which the message about a recurring failure is built.
+
+    ``occurrences``: its failures in this invocation. ``members``: the failure causes that the thread reported earlier.
+    """
     return CauseDetails(
         routing=view.routing, past=view.past, cause=cause, key=thread.key, occurrences=tuple(occurrences), members=members
     )
@@ -427,7 +436,11 @@ def _build_action(
     part: str = "",
     branch: str | None = None,
 ) -> NotifyAction:
-    """Build a notification for a failure thread, with a key derived from its channel, thread, episode and turn."""
+    """Build a notification about a recurring failure, with a deterministic key so that it is sent only once.
+
+    The key consists of the channel, the thread, ``episode`` (how often the failure has started), ``turn`` (the message's
+    position since that start), ``key_suffix`` and the event type.
+    """
     ordinal = str(turn) + (f".{part}" if part else "")
     return NotifyAction(
         key=f"{view.channel.id}/{thread}/{episode}/{ordinal}/{occasion}",

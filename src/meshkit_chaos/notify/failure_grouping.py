@@ -1,8 +1,8 @@
 """Grouping of many related failures into storms, each of which is reported in a single message.
 
 Causes are grouped only within one invocation, kind and environment class: first by module, then by indicator, the largest group
-first. The remaining causes are grouped by environment if there are enough of them, and they prove nothing or cover at least
-half of the scenarios. If there are ``storm_at`` or more groups, they are merged into one for the environment.
+first. The remaining causes are grouped by environment if there are enough of them, and they are neither a pass nor a fail or
+cover at least half of the scenarios. If there are ``storm_at`` or more groups, they are merged into one for the environment.
 """
 
 from __future__ import annotations
@@ -27,9 +27,10 @@ class Storm:
 def group_into_storms(
     occurrences: Sequence[Occurrence], *, storm_at: int, totals: Counter[str]
 ) -> tuple[tuple[Storm, ...], tuple[Occurrence, ...]]:
-    """Group related failures into storms. Return the storms, and the failures that are reported individually.
+    """Combine related failures into groups (storms), each of which is reported in a single message.
 
-    ``storm_at`` is the smallest group. ``totals`` counts the scenarios that ran in each environment class.
+    Returns the groups, and the failures that are reported individually. ``storm_at`` is the size of the smallest group.
+    ``totals`` counts the scenarios that ran in each environment class.
     """
     storms: list[Storm] = []
     alone: list[Occurrence] = []
@@ -44,7 +45,11 @@ def group_into_storms(
 
 
 def _group_bucket(bucket: list[Occurrence], *, storm_at: int, total: int) -> tuple[list[Storm], list[Occurrence]]:
-    """Group failures of one kind and environment class into storms. Return the storms and the ungrouped rest."""
+    """Group failures of one kind and environment class by module, indicator or environment, for one message per group.
+
+    Returns the groups (storms) and the ungrouped rest. ``storm_at`` is the size of the smallest group, and ``total`` is the
+    number of scenarios that ran in the environment class.
+    """
     storms: list[Storm] = []
     rest = bucket
     for attribute, values in (("module", modules_of), ("indicator", indicators_of)):
@@ -64,7 +69,10 @@ def _group_bucket(bucket: list[Occurrence], *, storm_at: int, total: int) -> tup
 def _largest_group(
     occurrences: Iterable[Occurrence], values: Callable[[Occurrence], Iterable[str]]
 ) -> tuple[str, list[Occurrence]] | None:
-    """Return the value that the most failures share, together with those failures, or None if none has a value."""
+    """Return the largest group of failures that share an attribute value, such as a module name, with that value.
+
+    ``values`` returns a failure's values of the attribute. Returns None if no failure has any.
+    """
     groups: dict[str, list[Occurrence]] = {}
     pairs = [(value, occurrence) for occurrence in occurrences for value in values(occurrence)]
     spellings = first_spellings(sorted(value for value, _ in pairs))
@@ -74,7 +82,7 @@ def _largest_group(
 
 
 def modules_of(occurrence: Occurrence) -> tuple[str, ...]:
-    """Return the distinct modules that a failing scenario covers."""
+    """Return the distinct modules of the system under test that a failing scenario declares that it covers."""
     return tuple(first_spellings(occurrence.result.modules).values())
 
 
@@ -85,7 +93,7 @@ def indicators_of(occurrence: Occurrence) -> tuple[str, ...]:
 
 
 def _environment_label(occurrences: Sequence[Occurrence]) -> str:
-    """Return "environment CLASS", the label of a storm whose failures share only their environment class."""
+    """Return "environment CLASS", the label for a group of failures that share only their environment class."""
     return f"environment {occurrences[0].cause.environment_class}".rstrip()
 
 
@@ -95,14 +103,17 @@ def _count_scenarios(occurrences: Iterable[Occurrence]) -> int:
 
 
 def _build_storm(shared: str, members: Sequence[Occurrence]) -> Storm:
-    """Build a storm from failures that have ``shared`` in common, such as "module leadership"."""
+    """Build a group of related failures (storm) that is reported in one message.
+
+    ``shared`` states what the failures have in common, such as "module leadership".
+    """
     first = members[0].cause
     cause = Cause(kind=first.kind, environment_class=first.environment_class, shared=shared)
     return Storm(cause, tuple(members))
 
 
 def belongs_to_storm(occurrence: Occurrence, storm: Cause) -> bool:
-    """Return whether a failure has the module, indicator or environment that an existing storm shares."""
+    """Return whether a failure fits an existing group of related failures (storm): same module, indicator or environment."""
     if (occurrence.cause.kind, occurrence.cause.environment_class) != (storm.kind, storm.environment_class):
         return False
     attribute, _, value = storm.shared.partition(" ")

@@ -40,10 +40,11 @@ from meshkit_chaos.text_formatting import format_count, format_duration, format_
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class CauseDetails:
-    """The data from which a message about a failure cause is built.
+    """The data from which a notification message about a recurring failure is built.
 
-    ``cause`` and ``key`` are the thread's, and each message contains the key. ``occurrences``: the failures in this invocation,
-    at least one. ``members``: the causes of a storm that were reported earlier.
+    ``cause`` (the failure's signature) and ``key`` are the notification thread's, and each message contains the key.
+    ``occurrences``: the failures in this invocation, at least one. ``members``: for a group of related failures, the causes
+    that were reported earlier.
     """
 
     routing: Routing
@@ -60,12 +61,12 @@ class CauseDetails:
 
     @property
     def tone(self) -> Tone:
-        """The message's tone: ``unsure`` if no occurrence proves a failure, and otherwise ``bad``."""
+        """The message's tone (colour): ``bad`` if any result is a real failure, or ``unsure`` if all lack a clear verdict."""
         return "unsure" if all(one.cause.kind in UNPROVEN_KINDS for one in self.occurrences) else "bad"
 
     @property
     def since(self) -> FailureOnset:
-        """The first bad and last good result of the most severe occurrence."""
+        """When the most severe failure began: the first result that had it, and the last good result before that."""
         occurrence = self.worst
         return find_onset(self.past.before(occurrence.cause), occurrence.result, occurrence.cause)
 
@@ -93,7 +94,10 @@ def build_still_failing_message(details: CauseDetails, *, reported_at: int, fail
 
 
 def build_changed_message(details: CauseDetails, *, previous: Sequence[Cause]) -> Message:
-    """Build the message that a failure now has other causes than the ``previous`` ones that were reported."""
+    """Build the message that an already reported failure has changed, or has spread to more scenarios.
+
+    ``previous``: the failure causes that were reported so far.
+    """
     was = format_list(clip_line(one.words, 100) for one in previous if not one.storm)
     if details.cause.storm:
         count, again = len(details.occurrences), all(one.cause in previous for one in details.occurrences)
@@ -155,13 +159,16 @@ def _describe_raised_limit(details: RecoveryDetails) -> str:
 
 
 def _describe_flakiness(details: RecoveryDetails) -> str:
-    """Return a sentence if the build that now passes had failed earlier, so nothing was fixed, and otherwise ""."""
+    """Return a sentence that calls the failure flaky if the same build failed earlier and passes now, or else ""."""
     passed = next((later for one in details.failed if (later := find_later_pass(one, details.clean_results)) is not None), None)
     return f" The build that passed on {format_utc_minute(passed.at)} had failed earlier, so it is flaky." if passed else ""
 
 
 def _all_passed(details: RecoveryDetails) -> bool:
-    """Return whether every result of the clean streak passed the affected objectives, rather than just had a verdict."""
+    """Return whether the results since a failure stopped all really passed the affected objectives.
+
+    A result can also end a failure without passing: any pass or fail verdict ends a series of inconclusive results.
+    """
     objectives: dict[str, list[str]] = {}
     for cause in details.members:
         objectives.setdefault(cause.scenario, []).append(cause.objective)
@@ -173,7 +180,7 @@ def _all_passed(details: RecoveryDetails) -> bool:
 
 
 def _describe_streak(details: RecoveryDetails) -> str:
-    """Describe the length of the clean streak, such as "3 passes"."""
+    """Describe how many results in a row have been free of the failure, such as "3 passes"."""
     passes = "1 pass" if details.streak == 1 else f"{details.streak} passes"
     return passes if _all_passed(details) else f"{format_count(details.streak, 'result')} with a pass or fail verdict"
 
@@ -202,9 +209,9 @@ def _build_recovery_message(details: RecoveryDetails, *, title: str, lead: str, 
 class RecoveryDetails:
     """The data from which a message about a resolved, or apparently resolved, failure is built.
 
-    ``clean_results``: newest first, at least one. ``failed``: the results that had the failure. ``branch_suffix``: the branch
-    as the title names it; empty if that is not needed. ``streak``: the number of consecutive clean results. ``reported_at``:
-    when the failure was first reported.
+    ``members``: the individual failure causes. ``clean_results``: the results without the failure, newest first, at least one.
+    ``failed``: the results that had the failure. ``branch_suffix``: the branch as the title names it; empty if that is not
+    needed. ``streak``: the number of consecutive clean results. ``reported_at``: when the failure was first reported.
     """
 
     routing: Routing
@@ -220,7 +227,11 @@ class RecoveryDetails:
 
 
 def format_cause_name(cause: Cause, members: Sequence[Cause]) -> str:
-    """Name a failure cause by its scenario and objective, or a storm by its size and what its ``members`` share."""
+    """Return a short name for a recurring failure, for message titles: its scenario and objective.
+
+    If ``cause`` stands for a group of related failures, the name gives the number of scenarios in ``members`` and what they
+    share.
+    """
     if not cause.storm:
         return ", ".join(part for part in (cause.scenario, cause.objective) if part) or cause.words
     count = len({one.scenario for one in members if one.scenario})
@@ -284,7 +295,10 @@ def _build_failure_message(details: CauseDetails, *, title: str, lead: str, ment
 
 
 def _build_sections(details: CauseDetails) -> tuple[Section, ...]:
-    """Return the list in a failure message: each cause if there are several, or else each run if there are several."""
+    """Return the bullet list of a failure message: one item per failure if there are several, or else one per run.
+
+    A single failure with a single run gets no list.
+    """
     ordered = sorted(details.occurrences, key=lambda one: (-severity_rank(one.result.severity), one.cause.words))
     if len(ordered) > 1:
         points = tuple(
@@ -307,5 +321,5 @@ def _build_sections(details: CauseDetails) -> tuple[Section, ...]:
 
 
 def tone_of(occurrence: Occurrence) -> Tone:
-    """Return ``unsure`` for an occurrence that proves nothing, and ``bad`` for a real failure."""
+    """Return the tone (colour) in which to show a failure: ``bad``, or ``unsure`` if it is neither a pass nor a fail."""
     return "unsure" if occurrence.cause.kind in UNPROVEN_KINDS else "bad"

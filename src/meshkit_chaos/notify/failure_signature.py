@@ -67,18 +67,21 @@ class Cause(Struct, frozen=True, kw_only=True):
         return f"v1:{hashlib.sha256(encode(parts)).hexdigest()[:16]}"
 
     def key_for_branch(self, branch: str, salt: int = 0) -> str:
-        """Return the key of this cause on a branch. Increase ``salt`` if another cause already has that key."""
+        """Return the stable hash that identifies this recurring failure on a git branch.
+
+        Increase ``salt`` to get another hash if a different failure already uses this one.
+        """
         parts = (self.kind, self.environment_class, self.scenario, self.objective, self.shared, branch, salt)
         return f"v2:{hashlib.sha256(encode(parts)).hexdigest()[:16]}"
 
     @property
     def storm(self) -> bool:
-        """Whether this cause stands for a storm: a group of related failures that is reported in one message."""
+        """Whether this failure signature stands for a group of related failures (a storm) that is reported in one message."""
         return bool(self.shared) and self.kind not in ("nightly-missing", "gate", "dirty")
 
     @property
     def words(self) -> str:
-        """The cause as text for users, such as "leader-dies, one-leader: missed"."""
+        """The failure's signature as text for users, such as "leader-dies, one-leader: missed"."""
         about = ", ".join(part for part in (self.scenario, self.objective) if part) or self.shared or self.environment_class
         return f"{about}: {KIND_LABELS[self.kind]}"
 

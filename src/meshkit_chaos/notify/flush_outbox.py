@@ -24,10 +24,12 @@ class AttemptLogger:
         self.keys: set[str] = set()
 
     def on_attempt(self, delivery: Delivery) -> None:
+        """Log the outcome of an attempt to deliver a notification, and remember the notification's key."""
         self.keys.add(delivery.action.key)
         logger.info(describe_attempt(delivery))
 
     def on_bug(self, delivery: Delivery, error: Exception) -> None:
+        """Remember a notification whose sender raised an unexpected error, and keep the error to be reported later."""
         self.keys.add(delivery.action.key)
         defer_internal_error(error)
 
@@ -77,9 +79,9 @@ def send_pending(history: History, routes: RoutesFile, *, wait: Duration, lease:
 
 
 def _find_due(outbox: Outbox, within: Duration) -> tuple[set[str], frozenset[str]]:
-    """Return the keys of the messages that are due now, and the channels with a message due ``within`` this time.
+    """Return the keys of the outbox messages that are due now, and the channels with a message due ``within`` this time.
 
-    A reminder that is due next week therefore opens no channel.
+    Only those channels are opened, so a reminder that is due next week opens none.
     """
     from meshkit_chaos.notify.delivery_types import OPEN_STATES  # noqa: PLC0415  # start-up time
 
@@ -109,6 +111,7 @@ def _stop_event_on_signal() -> Iterator[threading.Event]:
     previous = {number: signal.getsignal(number) for number in (signal.SIGINT, signal.SIGTERM)}
 
     def handle_signal(number: int, _: object) -> None:
+        """Request a graceful stop, and restore the previous handler so that a second signal stops the process at once."""
         logger.warning("stopping after the current message; press Ctrl-C again to stop immediately")
         stop.set()
         signal.signal(number, previous[signal.Signals(number)])
@@ -126,9 +129,10 @@ def _stop_event_on_signal() -> Iterator[threading.Event]:
 
 
 def earlier_rejections(outbox: Outbox, invocations: frozenset[str], reported_keys: set[str]) -> tuple[OutboxRow, ...]:
-    """Return the messages about these invocations that were given up earlier, except those already reported.
+    """Return the outbox messages about these invocations whose delivery failed permanently on an earlier attempt.
 
-    They keep a rerun of the CI job from succeeding although a message was never delivered.
+    Messages in ``reported_keys`` are left out. The rest keep a rerun of the CI job from succeeding although a message was never
+    delivered.
     """
     if not invocations:
         return ()

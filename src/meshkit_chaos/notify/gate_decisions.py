@@ -47,7 +47,7 @@ class _GateContext:
         return [self.scenarios[name] for name in dict.fromkeys(names) if name in self.scenarios]
 
     def reason(self, occasion: Occasion, results: Sequence[PastScenario], subject: Mapping[str, str]) -> str:
-        """Return why a gate event is routed to this channel, or "" if no route matches."""
+        """Return a sentence that explains why a release gate event is routed to this channel, or "" if no route matches."""
         env_class = next((one.environment_class for one in results if one.environment_class), "")
         topic = RoutedEvent(occasion=occasion, scenarios=tuple(results), environment_class=env_class, subject=dict(subject))
         return explain_route(self.routing, self.channel, topic)
@@ -71,7 +71,7 @@ def decide_gate(
 
 
 def _iter_contexts(history: HistoryReader, routing: Routing, *, now: int) -> Iterator[_GateContext]:
-    """Yield a gate notification context for each configured channel."""
+    """Yield, for each configured channel, the inputs for deciding its notifications about the release gate."""
     scenarios = {one.scenario: one for one in history.known()}
     for channel in routing.channels:
         yield _GateContext(routing=routing, channel=channel, scenarios=scenarios, now=now)
@@ -84,9 +84,10 @@ def _drop_known(actions: Iterable[NotifyAction], deliveries: Iterable[Delivery])
 
 
 def _select_threads(decision: Decision, existing: dict[str, Thread]) -> list[Thread]:
-    """Return the threads in which to report a gate decision, normally the one of its policy and release line.
+    """Return the notification threads in which to report a release gate decision.
 
-    An open gate also ends the threads of other spellings of that line, such as the one without a branch.
+    This is normally the one thread of its policy and release line (version and branch). A decision that opens the gate also
+    goes to blocked threads that name the same line differently, such as without a branch, so that they end.
     """
     version, branch = (({"branch": decision.branch} | decision.subject).get(key, "") for key in RELEASE_LINE_KEYS)
     branches = dict.fromkeys((branch, *(("", decision.default_branch) if decision.default_branch else ())))
@@ -104,12 +105,15 @@ def _select_threads(decision: Decision, existing: dict[str, Thread]) -> list[Thr
 
 
 def _is_gate_closed(thread: Thread) -> bool:
-    """Return whether the thread's last notification reported a closed gate."""
+    """Return whether a thread's last notification reported that the release gate is closed (blocks the release)."""
     return thread.last is not None and thread.last.occasion == "gate-blocked"
 
 
 def _routing_subject(decision: Decision) -> dict[str, str]:
-    """Return the subject labels to match routes against, with the build's branch even if the command did not name it."""
+    """Return the labels of a gate decision's build, against which notification routes are matched.
+
+    They include the build's git branch, even if the command did not name it.
+    """
     branch = decision.branch or decision.default_branch
     return decision.subject | ({"branch": branch} if branch else {})
 
@@ -175,7 +179,10 @@ def _describe_gate_state(decision: Decision, *, was_closed: bool) -> str:
 
 
 def _blocking_causes(decision: Decision) -> tuple[Cause, ...]:
-    """Return the reasons that block the gate as causes, without measured values, so that repeats are recognised."""
+    """Convert the reasons for which the release gate blocks a build to failure signatures (causes).
+
+    Signatures contain no measured values, so a reason that was already reported is recognised.
+    """
     return tuple(
         sorted(
             {
@@ -195,9 +202,10 @@ def _blocking_causes(decision: Decision) -> tuple[Cause, ...]:
 
 
 def _should_report_again(view: _GateContext, thread: Thread, causes: tuple[Cause, ...]) -> bool:
-    """Return whether a closed gate has an unreported blocking reason, or a reminder is due.
+    """Return whether to notify again about a release gate that is still closed: for a new reason, or as a reminder.
 
-    A reason that went away is not reported. A message that the channel rejected counts as unreported, unless a user dropped it.
+    A blocking reason that went away is not reported. A message that the channel rejected counts as unreported, unless a user
+    dropped it.
     """
     if thread.effective and thread.effective[-1].state == "dead" and thread.effective[-1].receipt is None:
         return True
@@ -209,7 +217,7 @@ def _should_report_again(view: _GateContext, thread: Thread, causes: tuple[Cause
 
 
 def _decide_overrides_used(view: _GateContext, decision: Decision) -> Iterator[NotifyAction]:
-    """Yield a notification for each override that the open gate decision relied on."""
+    """Yield a notification for each override (approved exception) that the release gate used to let a build pass."""
     for use in decision.overrides if decision.open else ():  # a closed gate has let nothing through
         why = view.reason("override-used", view.known([use.scenario]), _routing_subject(decision))
         if not use.refusal and why:
@@ -221,7 +229,7 @@ def _decide_overrides_used(view: _GateContext, decision: Decision) -> Iterator[N
 def decide_overrides(
     overrides: Overrides, *, history: HistoryReader, deliveries: Sequence[Delivery], routing: Routing, now: int
 ) -> tuple[NotifyAction, ...]:
-    """Return new notifications about overrides that expire soon, one for each override and channel."""
+    """Return new notifications about gate overrides (approved exceptions) that expire soon, one per override and channel."""
     in_force = [one for one in overrides.entries if one.id not in overrides.revoked]
     soon = [one for one in in_force if now < one.expires <= now + routing.rules.expiring_within.ns]
     soon = [one for one in soon if not any(_is_renewal(other, one) for other in in_force)]
@@ -246,7 +254,10 @@ def _is_renewal(later: Override, earlier: Override) -> bool:
 def _build_override_action(
     view: _GateContext, override: tuple[str, str], occasion: Occasion, *, message: Message, why: str
 ) -> NotifyAction:
-    """Build a notification about an override, given as its id and digest, with a key that is sent only once."""
+    """Build a notification about a release gate override, with a deterministic key so that it is sent only once.
+
+    ``override`` is the override's id and digest.
+    """
     thread = f"override:{override[0]}"
     return NotifyAction(
         key=f"{view.channel.id}/{thread}/{override[1][:16]}/{occasion}",

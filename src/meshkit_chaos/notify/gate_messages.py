@@ -107,7 +107,10 @@ def build_override_expiring_message(routing: Routing, entry: Override, *, now: i
 
 
 def _remedy_without_commands(item: Item) -> str:
-    """Return a gate item's remedy without its commands, which are shown separately because facts get shortened."""
+    """Return the advice for fixing a reason that blocks the release gate, with its shell commands removed.
+
+    The message shows the commands separately, because the advice may be shortened.
+    """
     remedy = item.remedy
     for command in item.commands:
         remedy = remedy.replace(f": {command}", "").replace(f"; and {command}", "")
@@ -121,14 +124,20 @@ def _format_build_name(subject: Mapping[str, str]) -> str:
 
 
 def _subject_facts(subject: Mapping[str, str]) -> tuple[tuple[str, str], ...]:
-    """Return a build's labels as label and value pairs: version, commit and branch, and then the rest as one pair."""
+    """Return the labels of the build under test as (label, value) pairs for a message.
+
+    Version, commit and branch each get a pair, and all other labels share one.
+    """
     first = [key for key in ("version", "commit", "branch") if key in subject]
     rest = format_list(f"{key}={value}" for key, value in subject.items() if key not in first)
     return (*((key, abbreviate_commit(subject[key])) for key in first), ("subject", rest))
 
 
 def _describe_sighting(item: Item | None, attribute: str) -> str:
-    """Return the time and build of a gate item's ``first_bad`` or ``last_good`` result, or "" if it has none."""
+    """Describe when, and on which build, the scenario behind a gate blocking reason first failed or last passed.
+
+    ``attribute`` is ``first_bad`` or ``last_good``. Returns "" if that result is unknown.
+    """
     sighting = getattr(item, attribute, None)
     return f"{format_utc_minute(sighting.at)}, {_format_build_name(sighting.subject)}" if sighting is not None else ""
 
@@ -139,12 +148,12 @@ def _reason_point(item: Item) -> Point:
 
 
 def _override_point(use: OverrideUse) -> Point:
-    """Convert a used or rejected override to a list item of a message."""
+    """Convert a release gate override that was used or rejected to a bullet point of a notification."""
     return Point(text=clip_line(f"{use.id}: {use.sentence}"), tone="unsure")
 
 
 def _compare_links(routing: Routing, item: Item | None) -> tuple[Link, ...]:
-    """Return a link to the changes between a blocking item's last good and first bad commit, if they are known."""
+    """Return a link to the diff between the last good and first bad commit of a gate blocking reason, if both are known."""
     first = item.last_good.subject.get("commit", "") if item and item.last_good else ""
     last = item.first_bad.subject.get("commit", "") if item and item.first_bad else ""
     url = fill_url_template(routing.links.compare, first=first, last=last) if first != last else ""

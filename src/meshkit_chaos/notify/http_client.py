@@ -86,7 +86,7 @@ HttpResult = Reply | RetryLater | MaybeDelivered | Rejected
 
 @dataclass(slots=True)
 class _RequestState:
-    """The progress of one HTTP request. ``rejection`` is set if a proxy will never let it through."""
+    """The progress of one HTTP request, and its response so far. ``refused`` is set if a proxy will never allow it."""
 
     passage: RequestTrace
     reply: Reply | None = None
@@ -167,7 +167,10 @@ class ChannelHttpClient:
             return f"the connection failed: {self.sanitise(_describe_error(error))}"
 
     def _classify_no_response(self, failure: str, *, method: str, sent: bool) -> RetryLater | MaybeDelivered:
-        """Return ``RetryLater`` if the method is safe or nothing was sent yet, and otherwise ``MaybeDelivered``."""
+        """Classify an HTTP request that got no response, by whether it may have had an effect.
+
+        Returns ``RetryLater`` if the method is GET or HEAD or nothing was sent yet, and otherwise ``MaybeDelivered``.
+        """
         if method in _SAFE_METHODS or not sent:
             return RetryLater(why=failure)
         return MaybeDelivered(why=failure)

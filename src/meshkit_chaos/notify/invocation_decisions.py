@@ -76,15 +76,18 @@ def decide_notifications(
 
 
 def night_of(at: int) -> str:
-    """Return the ISO date of the night that contains a time (wall-clock ns), which is the date of its morning.
+    """Return the ISO date of the nightly run to which a time (wall-clock ns) belongs: the date of that night's morning.
 
-    Nights run from noon to noon UTC, so that midnight does not split a nightly run.
+    Nights last from noon to noon UTC, so that midnight does not split a nightly run.
     """
     return (datetime.fromtimestamp(at // 10**9, tz=UTC) + _HALF_DAY).date().isoformat()
 
 
 def summary_thread_key(invocation: PastInvocation) -> str:
-    """Return the key of the thread that holds the nightly summary for an invocation's night and branch."""
+    """Return the key of the notification thread for the summary of the nightly run that an invocation is part of.
+
+    There is one such thread for each date and git branch.
+    """
     return f"night:{night_of(invocation.at)}:{short_hash(invocation.subject.get('branch', ''))}"
 
 
@@ -96,9 +99,9 @@ def _collect_night(
     *,
     renames: dict[str, str],
 ) -> NightResults | None:
-    """Collect all invocations and results of this invocation's night and branch.
+    """Collect all invocations and results of the nightly run (same date and branch) that this invocation is part of.
 
-    Returns None if the invocation is not a nightly run, or if no route accepts summaries.
+    Returns None if the invocation is not a nightly run, or if no notification route accepts summaries.
     """
     wanted = any("summary" in route.occasions or not route.occasions for route in routing.routes)
     if not wanted or not routing.nightly.items() <= invocation.subject.items():
@@ -128,7 +131,7 @@ def _collect_night(
 def _load_previous_night(
     night: NightResults, history: HistoryReader, renames: dict[str, str]
 ) -> dict[str, tuple[PastScenario, ...]]:
-    """Return each scenario's results from the most recent earlier night on which it ran on this branch."""
+    """Return each scenario's results from the most recent earlier nightly run that ran it on the same git branch."""
     first = night.invocations[0]
     branch = first.subject.get("branch", "")
     if not night.results:
@@ -184,12 +187,12 @@ def _decide_summary(
 
 
 def _environment_class(night: NightResults) -> str:
-    """Return the first known environment class among a night's results, or ""."""
+    """Return the first known environment class (such as a kind and size of cluster) in a nightly run's results, or ""."""
     return next((one.environment_class for one in night.results if one.environment_class), "")
 
 
 def _decide_dirty(view: ChannelContext, scenarios: Sequence[PastScenario]) -> Iterator[NotifyAction]:
-    """Yield notifications for environments that were left dirty, and for reported ones that are clean again."""
+    """Yield notifications about environments that a run left dirty (not restored), and about those that are clean again."""
     classes: dict[str, list[PastScenario]] = {}
     for result in scenarios:
         classes.setdefault(result.environment_class, []).append(result)
@@ -208,7 +211,7 @@ def _decide_dirty(view: ChannelContext, scenarios: Sequence[PastScenario]) -> It
 def _decide_left_dirty(
     view: ChannelContext, thread: Thread, cause: Cause, results: Sequence[PastScenario]
 ) -> Iterator[NotifyAction]:
-    """Yield the notification that an environment was left dirty, or a reminder if that was already reported."""
+    """Yield the notification that a run left its environment dirty (not restored), or a reminder if already reported."""
     is_reminder = thread.open
     why = _route_reason(view, "environment-dirty", results)
     if not why:
@@ -235,7 +238,7 @@ def _decide_left_dirty(
 
 
 def _decide_clean_again(view: ChannelContext, thread: Thread, cause: Cause, result: PastScenario) -> Iterator[NotifyAction]:
-    """Yield the notification that a dirty environment is clean again, if a route sends it to this channel."""
+    """Yield the notification that an environment that was left dirty (not restored) is clean again, if it is routed here."""
     why = _route_reason(view, "recovered", [result]) or _route_reason(view, "environment-dirty", [result])
     if not why:
         return
@@ -257,7 +260,7 @@ def _decide_clean_again(view: ChannelContext, thread: Thread, cause: Cause, resu
 
 
 def _route_reason(view: ChannelContext, occasion: Occasion, results: Sequence[PastScenario]) -> str:
-    """Return why an event about these results is routed to the channel, or "" if no route matches."""
+    """Return a sentence that explains why an event about these results is routed to the channel, or "" if it is not."""
     topic = RoutedEvent(
         occasion=occasion,
         scenarios=tuple(results),

@@ -28,7 +28,7 @@ class Fact(Struct, frozen=True, kw_only=True):
 
 
 class Point(Struct, frozen=True, kw_only=True):
-    """One item of a list."""
+    """One bullet point of a list in a notification, with an optional link."""
 
     text: str
     tone: Tone = "neutral"
@@ -36,7 +36,7 @@ class Point(Struct, frozen=True, kw_only=True):
 
 
 class Section(Struct, frozen=True, kw_only=True):
-    """A list under a heading."""
+    """A list of bullet points under a heading in a notification."""
 
     heading: str
     points: tuple[Point, ...]

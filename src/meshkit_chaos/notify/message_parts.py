@@ -40,7 +40,7 @@ def clip_line(text: str, width: int = 300) -> str:
 
 
 def build_facts(pairs: Iterable[tuple[str, str]]) -> tuple[Fact, ...]:
-    """Convert label and value pairs to message facts, skipping empty values."""
+    """Convert (label, value) pairs to the key facts that a notification lists, skipping empty values."""
     return tuple(Fact(label=label, value=clip_line(value, 200)) for label, value in pairs if value)
 
 
@@ -85,9 +85,10 @@ def _percent_encode(text: str) -> str:
 
 
 def build_links(templates: LinkTemplates, *, result: PastScenario, onset: FailureOnset | None = None) -> tuple[Link, ...]:
-    """Return a result's links to the report, the CI run, the commit range and the dashboard, where they are known.
+    """Return the links for a notification about a result: report, CI run, commit range and dashboard, where known.
 
-    If a setting changed when the failure started, the commit range is omitted, because it may not be to blame.
+    ``onset`` gives the last good and first bad result of a failure. If a setting changed between them, the commit range is
+    omitted, because it may not be to blame.
     """
     first = commit_of(onset.last_good) if onset and not onset.other_changes else ""
     last = commit_of(onset.first_bad) if onset and not onset.other_changes else ""
@@ -103,7 +104,10 @@ def build_links(templates: LinkTemplates, *, result: PastScenario, onset: Failur
 
 
 def clearest_run(result: PastScenario, cause: Cause) -> PastRun | None:
-    """Return the run that best shows a cause: the slowest that failed its objective, else the last non-passing one."""
+    """Return the run of a scenario result that best illustrates a failure, or None if all runs passed.
+
+    This is the slowest run that failed the cause's objective, or else the last run that did not pass.
+    """
     missed = [(one, run) for run in result.runs if (one := find_objective(run, cause)) is not None and one.verdict == "fail"]
     failed = [run for _, run in sorted(missed, key=lambda pair: (pair[0].hi is None, pair[0].hi or pair[0].lo or 0))]
     others = [run for run in result.runs if run.verdict != "pass"]
@@ -116,7 +120,7 @@ def find_objective(run: PastRun | None, cause: Cause) -> PastObjective | None:
 
 
 def describe_failure(result: PastScenario, cause: Cause) -> str:
-    """Return the evaluator's sentence that explains a failure cause in a result."""
+    """Return the one-line explanation of a failure, as stored in the scenario result in which it occurred."""
     missed = find_objective(clearest_run(result, cause), cause)
     return clip_line(missed.sentence if missed is not None and missed.sentence else result.sentence)
 
@@ -136,9 +140,10 @@ def ci_links(url: str) -> tuple[Link, ...]:
 
 
 def build_trend(results: Sequence[PastScenario], cause: Cause) -> Trend | None:
-    """Return the trend of an objective's times over the newest results, or None if fewer than two have a time.
+    """Return the sparkline data of a failing objective's recovery times over the newest results.
 
-    Values are in seconds, oldest first. A result that measured no time, or never recovered, has no value.
+    Values are in seconds, oldest first. A result that measured no time, or never recovered, has no value. Returns None if fewer
+    than two results have a time.
     """
     newest = [_slowest_objective(one, cause.objective) for one in results[:TREND_LENGTH]][::-1]
     values = tuple(one.hi / 10**9 if one is not None and one.hi is not None else None for one in newest)
@@ -149,7 +154,10 @@ def build_trend(results: Sequence[PastScenario], cause: Cause) -> Trend | None:
 
 
 def _slowest_objective(result: PastScenario, name: str) -> PastObjective | None:
-    """Return the slowest measurement of an objective among a result's runs. One that never recovered is slowest."""
+    """Return the slowest measured recovery of the objective ``name`` among a scenario result's runs, or None.
+
+    A run that never recovered counts as the slowest.
+    """
     timed = [one for run in result.runs for one in run.objectives if one.name == name and one.lo is not None]
     return max(timed, key=lambda one: (one.hi is None, one.hi or 0), default=None)
 

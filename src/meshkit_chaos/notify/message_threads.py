@@ -50,28 +50,31 @@ class Thread:
 
     @cached_property
     def now(self) -> tuple[Delivery, ...]:
-        """The notifications of the newest episode, including superseded ones."""
+        """The thread's notifications since its failure last started (the newest episode), including superseded ones."""
         newest = self.episode
         return tuple(one for one in self.deliveries if one.action.episode == newest)
 
     @property
     def turn(self) -> int:
-        """The sequence number for the next notification of the newest episode."""
+        """The sequence number for the thread's next notification, counted from 0 since its failure last started."""
         return max((one.action.turn for one in self.now), default=-1) + 1
 
     @cached_property
     def causes(self) -> tuple[Cause, ...]:
-        """Every failure cause that the newest episode reported, the thread's own first."""
+        """Every failure cause that the thread has reported since its failure last started, the thread's own first."""
         return tuple(dict.fromkeys(cause for one in self.now for cause in one.action.causes))
 
     @cached_property
     def members(self) -> tuple[Cause, ...]:
-        """The individual failure causes of the newest episode, without the cause that stands for a storm."""
+        """The failure causes reported since the thread's failure last started, without the one that stands for a group."""
         return tuple(cause for cause in self.causes if not cause.storm)
 
     @cached_property
     def causes_by_scenario(self) -> dict[tuple[str, str], tuple[Cause, ...]]:
-        """The individual causes by scenario and environment class, for fast lookup: a storm may have thousands."""
+        """The thread's individual failure causes by scenario and environment class.
+
+        This is an index for fast lookup, because a group of related failures may have thousands.
+        """
         found: dict[tuple[str, str], list[Cause]] = {}
         for cause in self.members:
             found.setdefault((cause.scenario, cause.environment_class), []).append(cause)
@@ -79,16 +82,16 @@ class Thread:
 
     @property
     def storm_cause(self) -> Cause | None:
-        """The cause that stands for the whole group if the thread reports a storm, and otherwise None."""
+        """The failure signature that stands for a group of related failures (storm), or None if the thread reports no group."""
         return next((cause for cause in self.causes if cause.storm), None)
 
     @property
     def invocations(self) -> frozenset[str]:
-        """The ids of the invocations that the newest episode reported."""
+        """The ids of the invocations that the thread has reported since its failure last started."""
         return frozenset(name for one in self.now for name in one.action.invocations)
 
     def covers(self, invocation: str) -> bool:
-        """Return whether any notification of this thread, in any episode, reports an invocation."""
+        """Return whether any notification of this thread reports the results of the invocation with this id."""
         return any(invocation in one.action.invocations for one in self.deliveries)
 
     @property
@@ -98,18 +101,18 @@ class Thread:
 
     @property
     def named_branch(self) -> str:
-        """The branch that the first message of the newest episode names, or ""."""
+        """The git branch named in the first message since the thread's failure last started, or ""."""
         first = self.now[0].action.message.facts if self.now else ()
         return next((fact.value for fact in first if fact.label == "branch"), "")
 
     @property
     def failed_at(self) -> int:
-        """The time of the last failure that the newest episode reported, in wall-clock ns, or 0."""
+        """The time of the latest failure that the thread has reported since it last (re)opened, in wall-clock ns, or 0."""
         return max((one.action.ticket.failed_at for one in self.now if one.action.ticket), default=0)
 
     @property
     def waiting(self) -> tuple[NotifyAction, ...]:
-        """The reminders that are waiting and have not been attempted, which a newer one can replace."""
+        """The thread's "still failing" reminders that are queued and not yet attempted, which a newer one can replace."""
         return tuple(
             one.action
             for one in self.now
@@ -117,7 +120,10 @@ class Thread:
         )
 
     def reports_cause(self, cause: Cause) -> bool:
-        """Return whether the newest episode reports a cause. All causes that prove nothing count as the same one."""
+        """Return whether the thread has reported this failure cause since it last (re)opened.
+
+        All causes of a scenario that are neither a pass nor a fail, such as inconclusive and invalid, count as the same one.
+        """
         alike = self.causes_by_scenario.get((cause.scenario, cause.environment_class), ())
         return cause in alike or (cause.kind in UNPROVEN_KINDS and any(one.kind in UNPROVEN_KINDS for one in alike))
 

@@ -66,12 +66,12 @@ def fit_message(
 
 
 def _shorten_title(message: Message) -> str:
-    """Return the title cut in half if the lead is already empty, and otherwise unchanged."""
+    """Return the message's title cut in half if its first paragraph (``lead``) is already empty, or else unchanged."""
     return message.title if message.lead else truncate_utf16(message.title, len(message.title) // 2)
 
 
 class _Part(NamedTuple):
-    """The position of an optional part of a message: its kind, its section and its index."""
+    """The position of a message part that may be omitted to save space: its kind, its section and its index (``at``)."""
 
     kind: _PartKind
     section: int
@@ -124,7 +124,7 @@ def _describe_omitted(message: Message, parts: list[_Part]) -> tuple[str, ...]:
 
 
 def _describe_omission(message: Message, kind: _PartKind, section: int, name: str, count: int) -> str:
-    """Return a phrase for the omitted parts of one kind, such as "3 links"."""
+    """Return a phrase for the parts of one kind that were omitted to fit a message's size limit, such as "3 links"."""
     if kind == "point":
         return f"{count} of {len(message.sections[section].points)} points of {message.sections[section].heading!r}"
     return name if kind in {"command", "trend"} else f"{count} {name}"
@@ -161,7 +161,7 @@ def _apply_limits(message: Message, limits: MessageLimits) -> tuple[Message, tup
 
 
 def _limit_trend(trend: Trend, limits: MessageLimits) -> Trend:
-    """Keep a trend's newest values, replace non-finite numbers with None, and shorten its labels."""
+    """Cut a message's sparkline to its newest values, replace non-finite numbers with None, and shorten its labels."""
     values = tuple(value if value is not None and isfinite(value) else None for value in trend.values[-limits.values :])
     limit = trend.limit if trend.limit is not None and isfinite(trend.limit) else None
     return Trend(label=sanitise_line(trend.label, limits.label), values=values, limit=limit, unit=sanitise_line(trend.unit, 10))

@@ -28,9 +28,9 @@ from meshkit_chaos.text_formatting import format_list
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class _NightlyContext:
-    """The inputs for deciding one channel's notifications about the nightly run that was scheduled for ``at``.
+    """The inputs for deciding one channel's notifications about a nightly run that may be missing.
 
-    ``at`` and ``now`` are wall-clock ns. ``silent``: the clusters that did not report.
+    ``at`` (when the run was scheduled) and ``now`` are wall-clock ns. ``silent``: the clusters that did not report.
     """
 
     routing: Routing
@@ -102,9 +102,10 @@ def _find_arrived(nightly: Nightly, scheduled_at: int, history: HistoryReader, *
 
 
 def _missing_cause(nightly: Nightly, *, partial: bool) -> Cause:
-    """Return the failure cause for a missing nightly run. ``partial`` means that only some clusters are missing.
+    """Return the failure signature (cause) under which a missing nightly run is reported.
 
-    Missing clusters have their own thread, so that a completely missing run is still reported at once.
+    ``partial`` means that only some clusters are missing. That case has its own signature and notification thread, so that a
+    completely missing run is still reported at once.
     """
     pairs = " ".join(f"{key}={value}" for key, value in sorted(nightly.subject.items()))
     return Cause(

@@ -33,7 +33,10 @@ from meshkit_chaos.text_formatting import format_count, format_list
 
 @dataclass(frozen=True, kw_only=True)
 class NightResults:
-    """All invocations of one night and branch, oldest first, with their results. ``day`` is the date of the morning."""
+    """All invocations of one nightly run on one branch, oldest first, with their results.
+
+    ``day`` is the ISO date of the morning on which the night ends.
+    """
 
     day: str
     invocations: tuple[PastInvocation, ...]
@@ -41,12 +44,12 @@ class NightResults:
 
     @cached_property
     def valid_results(self) -> tuple[PastScenario, ...]:
-        """The night's results, without those that users invalidated."""
+        """The nightly run's scenario results, without those that users marked invalid."""
         return tuple(one for one in self.results if one.counts)
 
     @cached_property
     def verdicts(self) -> dict[str, VerdictName]:
-        """The worst verdict of each scenario during the night. A later pass does not undo an earlier failure."""
+        """The worst verdict of each scenario in the nightly run. A later pass does not undo an earlier failure."""
         found: dict[str, VerdictName] = {}
         for result in self.valid_results:
             found[result.scenario] = combine_verdicts(
@@ -56,9 +59,9 @@ class NightResults:
 
     @property
     def verdict(self) -> VerdictName:
-        """The overall verdict of the night, which combines those of its scenarios and its invocations.
+        """The overall verdict of the nightly run, which combines those of its scenarios and its invocations.
 
-        An invocation with a result that a user invalidated counts as inconclusive.
+        An invocation with a result that a user marked invalid counts as inconclusive.
         """
         if not self.verdicts:
             return "inconclusive"
@@ -68,7 +71,7 @@ class NightResults:
 
     @property
     def missing_shards(self) -> tuple[str, ...]:
-        """The shards, such as ``2/3``, that have no result in an environment where another shard has one."""
+        """The CI shards of the nightly run, such as ``2/3``, that have no result although other shards of their job do."""
         arrived: dict[tuple[str, str, str, int], set[str]] = {}
         for result in self.results:
             if (parts := result.context.shard.partition("/")[2]).isdecimal():
@@ -80,7 +83,7 @@ class NightResults:
 
     @property
     def dirty(self) -> tuple[PastScenario, ...]:
-        """The night's results that left their environment dirty."""
+        """The nightly run's scenario results that left their environment dirty (not restored after the faults)."""
         return tuple(one for one in self.results if one.environment == "dirty")
 
 
@@ -149,7 +152,11 @@ def build_summary_message(
 
 
 def _build_sections(night: NightResults, previous: PreviousNight) -> Iterable[Section]:
-    """Return the lists of the nightly summary: dirty, failed, unproven, passing again, flaky and invalidated results."""
+    """Return the bullet lists of the nightly summary message, omitting empty ones.
+
+    They list the scenarios that left their environment dirty, failed, neither passed nor failed, passed again, were flaky, or
+    were marked invalid.
+    """
     ordered = sorted(night.valid_results, key=lambda one: (-severity_rank(one.severity), one.scenario, one.at))
     bad = _group_by_causes(one for one in ordered if one.verdict != "pass")
     groups: tuple[tuple[str, list[Point]], ...] = (
@@ -170,7 +177,7 @@ def _build_sections(night: NightResults, previous: PreviousNight) -> Iterable[Se
 
 
 def _group_by_causes(results: Iterable[PastScenario]) -> list[list[PastScenario]]:
-    """Group the results of different clusters that have the same failure causes, so that they share a line."""
+    """Group results from different clusters that failed in the same way, so that they share a line of the summary."""
     groups: dict[object, list[PastScenario]] = {}
     for result in results:
         groups.setdefault((causes_of(result), "" if cluster_of(result) else result.invocation), []).append(result)
@@ -194,7 +201,7 @@ def _previous_verdict(previous: PreviousNight, scenario: str) -> VerdictName | N
 
 
 def _failure_point(results: Sequence[PastScenario], night: NightResults, previous: PreviousNight) -> Point:
-    """Return the summary item for results with the same failure, compared with the previous nightly run."""
+    """Return the nightly summary's bullet point for results with the same failure, noting the previous run's verdict."""
     result = results[0]
     last_verdict = _previous_verdict(previous, result.scenario)
     last_results = [other for other in previous.get(result.scenario, ()) if other.verdict == last_verdict != "pass"]
@@ -213,7 +220,10 @@ def _failure_point(results: Sequence[PastScenario], night: NightResults, previou
 
 
 def _find_passing_again(night: NightResults, previous: PreviousNight) -> Iterable[str]:
-    """Return the scenarios that pass after not passing the previous night, unless a cluster has yet to report."""
+    """Return the scenarios that pass in this nightly run but did not in the previous one.
+
+    A scenario is left out while a cluster in which it did not pass has yet to report.
+    """
     passed = (name for name, verdict in night.verdicts.items() if verdict == "pass")
     return (
         name
@@ -223,13 +233,16 @@ def _find_passing_again(night: NightResults, previous: PreviousNight) -> Iterabl
 
 
 def _awaited_clusters(scenario: str, night: NightResults, previous: PreviousNight) -> set[str]:
-    """Return the clusters in which a scenario did not pass the previous night, and has no result yet."""
+    """Return the clusters in which a scenario did not pass in the previous nightly run, and has no result yet in this one."""
     reported = {cluster_of(one) for one in night.valid_results if one.scenario == scenario}
     return {cluster_of(one) for one in previous.get(scenario, ()) if one.verdict != "pass"} - reported - {""}
 
 
 def _passed_again_point(scenario: str, night: NightResults, previous: PreviousNight) -> Point:
-    """Return the summary item for a scenario that passes again, noting if the build is the same, so nothing was fixed."""
+    """Return the nightly summary's bullet point for a scenario that passes again.
+
+    If the same build did not pass before, the text notes that, because then nothing was fixed.
+    """
     current = [one for one in night.valid_results if one.scenario == scenario]
     same = any(find_later_pass(one, current) for one in previous[scenario] if one.verdict != "pass")
     return Point(
@@ -278,7 +291,7 @@ def build_dirty_message(routing: Routing, cause: Cause, results: Sequence[PastSc
 
 
 def build_clean_again_message(routing: Routing, cause: Cause, result: PastScenario, *, reported_at: int) -> Message:
-    """Build the message that a later run verifiably left an environment of the dirty class clean."""
+    """Build the message that an environment that was left dirty is clean again: a later run's rollback was verified."""
     return Message(
         title=clip_line(
             f"Recovered: {routing.project}: {cause.shared or cause.environment_class or 'an environment'} is clean", 200

@@ -56,7 +56,7 @@ class OutboxRow(Struct, frozen=True, kw_only=True):
 
     @property
     def held(self) -> bool:
-        """Whether the outcome is unknown and nothing more happens until a user resolves the notification."""
+        """Whether the notification is on hold: it may or may not have arrived, and a user must decide what to do."""
         return self.delivery.state == "ambiguous" and self.not_before >= HELD
 
     def needs_attention(self, now: int) -> bool:
@@ -78,10 +78,10 @@ def lock_outbox(connection: Connection) -> int:
 def load_deliveries(
     connection: Connection, *, since: int | None = None, invocation: str = "", night_thread: str | None = None
 ) -> tuple[Delivery, ...]:
-    """Load the notifications of all threads that were active after ``since`` (wall-clock ns), oldest first.
+    """Load the outbox's notifications of all threads (topics) that were active after ``since``, oldest first.
 
-    Every pipeline adds rows, so most are omitted: superseded ones, unless they report ``invocation``, and, if ``night_thread``
-    is given, the summaries of all other nights.
+    ``since`` is wall-clock ns. Every pipeline adds rows, so most are omitted: superseded ones, unless they report
+    ``invocation``, and, if ``night_thread`` names the thread of one nightly summary, the summaries of all other nightly runs.
     """
     query = "SELECT * FROM outbox WHERE state IN :standing"
     query += "" if night_thread is None else " AND (occasion <> 'summary' OR thread = :night)"
@@ -200,8 +200,8 @@ class Outbox:
     def resolve(self, key: str, resolution: Resolution, *, by: str, reference: str = "") -> str:
         """Manually mark a notification as sent, drop it, or send it again now. Raises UsageError if that is not possible.
 
-        An outdated message is superseded instead of being sent again, and the key of the later message is returned. Otherwise
-        the result is "".
+        ``by`` names the user, and ``reference`` is the message's id in the channel. An outdated message is superseded instead
+        of being sent again, and the key of the later message is returned. Otherwise the result is "".
         """
         with self.database.writing() as connection:
             now = self.now(connection)
@@ -226,7 +226,7 @@ class Outbox:
 
 
 def _find_superseding_key(connection: Connection, row: Row) -> str:
-    """Return the key of a later delivered message of the thread that reports another state, or "".
+    """Return the key of a later, delivered notification on the same topic that makes this outbox row obsolete, or "".
 
     Sending the old message again would, for example, reopen a resolved ticket.
     """

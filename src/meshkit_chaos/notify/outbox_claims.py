@@ -62,7 +62,11 @@ _DELIVERED: Final = """
 
 
 class SenderTraits(Struct, frozen=True, kw_only=True):
-    """The properties of a channel's sender that the outbox needs: rate limits, lookup policy and lookup lag."""
+    """The properties of a channel's sender that the outbox needs to schedule its notifications.
+
+    ``rates``: its rate limits. ``when_unsure``: what to do if a message may or may not have arrived. ``lag``: the longest time
+    until the channel shows a sent message.
+    """
 
     channel: str
     rates: tuple[RateLimit, ...] = ()
@@ -76,11 +80,11 @@ class SenderTraits(Struct, frozen=True, kw_only=True):
 
 
 class Claim(Struct, frozen=True, kw_only=True):
-    """An outbox row that a worker has claimed, at the time ``at``.
+    """An outbox row (one notification) that a worker has leased, at the time ``at``, with what the worker must do.
 
-    ``do``: whether to send it, or to look up whether an earlier attempt arrived. ``proves``: the channel's lag has passed, so a
-    lookup that finds nothing proves that the attempt did not arrive. ``thread``: the earlier deliveries of its thread.
-    ``quiet_since``: when the earlier attempt had ended at the latest.
+    ``do``: whether to send it, or to look up whether an earlier attempt arrived. ``proves``: the channel has had enough time to
+    show that attempt, so a lookup that finds nothing proves that it did not arrive. ``thread``: the earlier deliveries on the
+    same topic. ``quiet_since``: when the earlier attempt had ended at the latest.
     """
 
     do: Literal["send", "look"]
@@ -93,7 +97,7 @@ class Claim(Struct, frozen=True, kw_only=True):
 
 
 class Wait(Struct, frozen=True, kw_only=True):
-    """An instruction to a worker that no row is due before ``until``. ``at`` is the current time."""
+    """An instruction to an outbox worker to wait, because no notification is due before ``until``. ``at`` is now."""
 
     until: int
     at: int
@@ -136,7 +140,10 @@ class ClaimQueue:
             return self._next_wait(connection, now)
 
     def _held(self, connection: Connection, row: Row) -> bool:
-        """Hold a row for a user if its worker died and the channel's policy is ``hold``. Return whether it was held."""
+        """Put an outbox row on hold for a user to decide, if its worker died while sending it. Return whether it did so.
+
+        This applies only to channels whose policy for uncertain deliveries is ``hold``.
+        """
         if row["state"] != "sending" or self._traits.when_unsure != "hold":
             return False
         self._update_row(connection, row["key"], state="ambiguous", not_before=HELD, error=_WORKER_DIED.format(row["worker"]))
@@ -238,7 +245,10 @@ class ClaimQueue:
         }
 
     def _next_lookup_time(self, claim: Claim, now: int) -> int:
-        """Return when to look a message up again: at growing intervals, and finally when the channel's lag has passed."""
+        """Return when to search the channel again for a message that may have arrived, in wall-clock ns.
+
+        The intervals grow, and the last search happens when the channel must show the message if it has it.
+        """
         conclusive_at = claim.quiet_since + self._traits.lag.ns
         waited = max(now - claim.quiet_since, self._policy.first.ns)
         return max(min(now + waited, conclusive_at), now + 1)
@@ -261,7 +271,7 @@ _WORKER_DIED: Final = "it may have arrived: its sender ({}) crashed or timed out
 
 
 def _original_error(error: str) -> str:
-    """Return a delivery's error text without the part that later lookups appended."""
+    """Return the error of a notification's send attempt, without the text that later lookups in the channel appended."""
     return error.partition("; it ")[0]
 
 

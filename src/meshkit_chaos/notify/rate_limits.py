@@ -29,7 +29,11 @@ class Slot(Struct, frozen=True, array_like=True):
 
 
 def admit(used: Sequence[Slot], rate: RateLimit, now: int) -> tuple[Slot, ...] | int:
-    """Add one request to the used slots if the rate limit allows it. Otherwise, return the time from which it does."""
+    """Count one request against a sliding-window rate limit, if the limit allows it at ``now``.
+
+    ``used`` holds the counts of recent requests per time slot. Returns the updated slots or, if the limit is reached, the time
+    from which a request is allowed.
+    """
     live = [slot for slot in used if slot.end > now - rate.per.ns]
     over = sum(slot.count for slot in live) - rate.count
     if over < 0:

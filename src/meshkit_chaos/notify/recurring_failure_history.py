@@ -31,7 +31,7 @@ INACTIVE_AFTER: Final = Duration.parse("7d")
 
 @dataclass(frozen=True, slots=True)
 class Occurrence:
-    """An occurrence of a failure cause in one result.
+    """One occurrence of a recurring failure (``cause``) in a scenario result.
 
     ``streak``: the number of consecutive results, up to this one, that were neither a pass nor a fail.
     """
@@ -41,7 +41,10 @@ class Occurrence:
     streak: int = 1
 
     def quiet(self, unproven_after: int) -> bool:
-        """Return whether the occurrence proves nothing and has repeated too few times to get its own message."""
+        """Return whether this occurrence gets no notification of its own yet.
+
+        That is the case for a result that is neither a pass nor a fail, until ``unproven_after`` such results occur in a row.
+        """
         return self.cause.kind in UNPROVEN_KINDS and self.streak < unproven_after
 
 
@@ -49,9 +52,10 @@ class Occurrence:
 class CauseHistory:
     """The results of one invocation, together with earlier and later results of the same scenarios.
 
-    ``branch_results`` and ``all_results`` are keyed by scenario and environment class, newest first. ``nightly_branches``: the
-    branches that have nightly runs. ``renames``: the current id for each former scenario id; results are stored under the
-    current id. ``cluster``: the cluster that the results come from; empty if they come from all clusters.
+    ``line`` holds the results on the invocation's branch, and ``every`` those on all branches. Both are keyed by scenario and
+    environment class, newest first. ``kept``: the branches that have nightly runs. ``renames``: the current id for each former
+    scenario id; results are stored under the current id. ``cluster``: the cluster that the results come from; empty if they
+    come from all clusters.
     """
 
     invocation: PastInvocation
@@ -65,13 +69,17 @@ class CauseHistory:
 
     @property
     def branch(self) -> str:
-        """The branch under which the failure causes of this invocation are reported."""
+        """The git branch under which this invocation's failures are reported, or ``OTHER_BRANCHES`` if it shares reports."""
         if _is_tag_build(self.invocation):
             return OTHER_BRANCHES
         return tracked_branch(self.invocation.subject.get("branch", ""), nightly=self.nightly, nightly_branches=self.kept)
 
     def evidence(self, cause: Cause, branch: str) -> tuple[PastScenario, ...]:
-        """Return the results of a cause's scenario on this branch, or on all branches for ``OTHER_BRANCHES``."""
+        """Return the results of a failing scenario that show whether the failure continues, newest first.
+
+        These are the results on this invocation's branch, or on all branches if ``branch`` is the placeholder
+        ``OTHER_BRANCHES``.
+        """
         return self.results_for(cause, branch_only=branch != OTHER_BRANCHES)
 
     def results_for(self, cause: Cause, *, branch_only: bool = True) -> tuple[PastScenario, ...]:
@@ -79,9 +87,10 @@ class CauseHistory:
         return (self.line if branch_only else self.every).get((cause.scenario, cause.environment_class), ())
 
     def before(self, cause: Cause) -> tuple[PastScenario, ...]:
-        """Return the results to compare a failure with, which are normally those of this branch.
+        """Return the results of a failing scenario in which to look for the start of the failure, newest first.
 
-        For a new branch, return earlier nightly results, or any earlier results if no labels identify nightly runs.
+        These are normally the results on this invocation's branch. For a new branch, they are earlier nightly results, or any
+        earlier results if no labels identify nightly runs.
         """
         results = self.results_for(cause)
         if {one.invocation for one in results} - {self.invocation.invocation}:
@@ -108,7 +117,10 @@ def load_cause_history(
 
 
 def _find_forgotten_renames(past: CauseHistory, history: HistoryReader) -> list[PastScenario]:
-    """Return earlier results whose ``was`` has since been removed from the file, unless the old id is in use again."""
+    """Return earlier results that record a rename of a scenario which the scenario file no longer mentions.
+
+    A result records the scenario's former id in ``was``. It is skipped if that id is in use again.
+    """
     known = {*past.renames, *(one.scenario for one in past.results), ""}
     newest = {one.was: one for one in reversed(merge_results(*past.line.values())) if one.was not in known}
     if not newest:
@@ -194,7 +206,10 @@ def branch_of(result: PastScenario) -> str:
 def _group_by_scenario(
     stored: Iterable[PastScenario], invocation: PastInvocation, own: Sequence[PastScenario]
 ) -> dict[tuple[str, str], tuple[PastScenario, ...]]:
-    """Group results by scenario and environment class, newest first. ``own`` replaces the invocation's stored ones."""
+    """Group results by scenario and environment class, newest first.
+
+    ``current`` holds the results of ``invocation``, and replaces any ``stored`` results of that invocation.
+    """
     unique = {(result.invocation, result.scenario): result for result in stored if result.invocation != invocation.invocation}
     unique |= {(result.invocation, result.scenario): result for result in own}
     groups: dict[tuple[str, str], list[PastScenario]] = {}
@@ -204,7 +219,10 @@ def _group_by_scenario(
 
 
 def causes_of(result: PastScenario) -> tuple[Cause, ...]:
-    """Return a result's failure causes: none for a pass, one per missed objective for a fail, and otherwise one."""
+    """Return the signatures (causes) of the failures in a scenario result.
+
+    A pass has none, a fail has one per missed objective, and any other verdict has one.
+    """
     if result.verdict == "pass":
         return ()
     if result.verdict != "fail":
@@ -214,12 +232,12 @@ def causes_of(result: PastScenario) -> tuple[Cause, ...]:
 
 
 def _build_cause(result: PastScenario, kind: CauseKind, *, objective: str = "") -> Cause:
-    """Build a failure cause for a result's scenario and environment class."""
+    """Build the signature (cause) of a failure of this kind in a result's scenario and environment class."""
     return Cause(kind=kind, environment_class=result.environment_class, scenario=result.scenario, objective=objective)
 
 
 def _classify_unproven(result: PastScenario) -> CauseKind:
-    """Return the kind of cause for a result that is neither a pass nor a fail."""
+    """Classify why a result is neither a pass nor a fail: not run, missing, cut short, invalid, or without evidence."""
     if result.verdict == "not-run":
         return "not-run"
     if not result.runs:
@@ -230,7 +248,7 @@ def _classify_unproven(result: PastScenario) -> CauseKind:
 
 
 def find_occurrences(past: CauseHistory) -> tuple[Occurrence, ...]:
-    """Return the failure causes in an invocation's results, except those that newer results of the branch refute."""
+    """Return the failures in an invocation's results, except those that other results on the branch show to be fixed."""
     found: list[Occurrence] = []
     for result in sorted(past.results, key=lambda one: one.scenario):
         for cause in causes_of(result):
@@ -272,10 +290,10 @@ def _count_unproven_streak(series: Sequence[PastScenario], result: PastScenario)
 
 
 def clears_cause(result: PastScenario, cause: Cause) -> bool:
-    """Return whether a result is evidence that a failure cause is gone.
+    """Return whether a scenario result is evidence that a recurring failure (``cause``) is gone.
 
-    The cause's objective must have passed, or the scenario if the result lacks that objective. A cause that proved nothing is
-    also cleared by a fail, because a fail is a different cause.
+    The failure's objective must have passed, or the whole scenario if the result lacks that objective. If the problem was a
+    result that was neither a pass nor a fail, a fail also clears it, because a fail is a different problem.
     """
     if cause.kind in UNPROVEN_KINDS:
         return result.verdict in ("pass", "fail")
@@ -285,24 +303,27 @@ def clears_cause(result: PastScenario, cause: Cause) -> bool:
 
 
 def has_cause(result: PastScenario, cause: Cause) -> bool:
-    """Return whether a result exhibits a failure cause. All causes that prove nothing count as the same one."""
+    """Return whether a scenario result has the recurring failure ``cause``.
+
+    All kinds of result that are neither a pass nor a fail, such as inconclusive and invalid, count as the same failure.
+    """
     shown = causes_of(result)
     return cause in shown or (cause.kind in UNPROVEN_KINDS and any(one.kind in UNPROVEN_KINDS for one in shown))
 
 
 def count_clean_streak(past: CauseHistory, causes: Sequence[Cause], branch: str) -> int:
-    """Count the consecutive clean results since a cause last occurred, and return the minimum over all causes.
+    """Count the consecutive results without a failure since it last occurred, and return the minimum over all ``causes``.
 
     Only results of ``branch`` count, because a pass on another branch proves nothing about it. If the branch has nightly runs,
     only those count. Branches that are reported together are evaluated by the nightly runs of the default branch or, if it has
-    none, by those of other branches that are not release branches. A result that proves nothing ends the streak, as a failure
-    does.
+    none, by those of other branches that are not release branches. A result that is neither a pass nor a fail ends the streak,
+    as a failure does.
     """
     return min((_count_clean_streak_of(past, member, branch) for member in causes), default=0)
 
 
 def _count_clean_streak_of(past: CauseHistory, cause: Cause, branch: str) -> int:
-    """Count the consecutive results on a branch that are clean of one failure cause since it last occurred."""
+    """Count the consecutive results on a branch that are free of one recurring failure since it last occurred."""
     results = past.evidence(cause, branch)
     if branch == OTHER_BRANCHES and (
         _fails_only_on_tag_or_pr(past, results, cause) or _fails_on_tracked_branch(past, results, cause)
@@ -327,9 +348,10 @@ def _count_clean_streak_of(past: CauseHistory, cause: Cause, branch: str) -> int
 
 
 def _fails_only_on_tag_or_pr(past: CauseHistory, results: Sequence[PastScenario], cause: Cause) -> bool:
-    """Return whether the newest tag or an active pull request has a cause that no tracked branch explains.
+    """Return whether the newest git tag or an active pull request has a failure that it did not inherit.
 
-    In that case, passes on other branches do not resolve the cause.
+    A failure is inherited if a branch with its own reports, such as the default branch, had it at the time. Passes on other
+    branches do not resolve a failure that was not inherited.
     """
     newest: dict[str, PastScenario] = {}
     recovered: dict[str, int] = {}
@@ -350,7 +372,7 @@ def _fails_only_on_tag_or_pr(past: CauseHistory, results: Sequence[PastScenario]
 
 
 def _fails_on_tracked_branch(past: CauseHistory, results: Sequence[PastScenario], cause: Cause) -> bool:
-    """Return whether an active, separately tracked branch has not passed since it exhibited the cause.
+    """Return whether an active branch with its own reports, such as main, had this failure and has not passed since.
 
     The faulty change may have been merged into that branch.
     """
@@ -395,9 +417,9 @@ def count_passes_before(past: CauseHistory, occurrence: Occurrence) -> int:
 
 
 def _filter_same_file(results: Sequence[PastScenario], result: PastScenario) -> Sequence[PastScenario]:
-    """Remove the results of other scenario files that use the same id as ``result`` at the same commit.
+    """Remove the results that belong to a different scenario with the same id as ``result``, defined in another file.
 
-    The results of a file that was moved are kept.
+    Two files define different scenarios if both ran at the same commit, so the results of a file that was moved are kept.
     """
     own = {one.subject.get("commit") for one in (result, *results) if _scenario_file(one) == _scenario_file(result)} - {None}
     others = {_scenario_file(one) for one in results if one.subject.get("commit") in own} - {_scenario_file(result), ""}
@@ -410,10 +432,10 @@ def _scenario_file(result: PastScenario) -> str:
 
 
 def _filter_affected_branches(past: CauseHistory, results: Sequence[PastScenario], cause: Cause) -> tuple[PastScenario, ...]:
-    """Among branches that are reported together, return the results of those that exhibited the cause.
+    """Return the results of the pull request branches (those that share one report) on which a failure occurred.
 
-    If some of them still exhibit it, return only their newest results. Branches without a recent run are ignored, and if no
-    affected branch is left, all results are returned.
+    If some of them still have the failure, return only their newest results. Branches without a recent run are ignored, and if
+    no affected branch is left, all results are returned.
     """
     newest: dict[str, PastScenario] = {}
     seen: set[str] = set()
@@ -457,7 +479,7 @@ def find_later_pass(result: PastScenario, later: Iterable[PastScenario]) -> Past
 
 
 def _take_clean_prefix(results: Iterable[PastScenario], cause: Cause, *, after: PastScenario | None) -> list[PastScenario]:
-    """Return the leading results that are clean of a cause and newer than ``after``."""
+    """Return the results from the start of the list for as long as they are free of a failure and newer than ``after``."""
     found: list[PastScenario] = []
     for result in results:
         if not clears_cause(result, cause) or (after is not None and not _is_newer(result, after)):
@@ -488,7 +510,10 @@ class FailureOnset:
 
 
 def find_onset(series: Sequence[PastScenario], result: PastScenario, cause: Cause) -> FailureOnset:
-    """Walk back from a failing result to the last clean one, to find when a cause started. ``series`` is newest first."""
+    """Find when a failure started, by walking back from a failing result to the last one without that failure.
+
+    ``series`` holds the scenario's results, newest first.
+    """
     first_bad, bad, total = result, 0, 0
     for index, earlier in enumerate(series):
         if _is_newer(earlier, result):

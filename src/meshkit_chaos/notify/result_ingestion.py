@@ -39,7 +39,7 @@ DeciderFactory = Callable[[PastInvocation, tuple[PastScenario, ...]], Decider]
 class EnqueueResult:
     """The notifications that were decided, split by whether they were new to the outbox.
 
-    ``new``: the notifications that were written. ``known``: those that were already there. ``invocations``: the ids of the
+    ``new``: the notifications that were written. ``known``: those that were already there. ``about``: the ids of the
     invocations that were processed.
     """
 
@@ -53,6 +53,7 @@ class EnqueueResult:
         return frozenset(key for action in self.new for key in (action.key, *action.replaces))
 
     def __add__(self, other: EnqueueResult) -> EnqueueResult:
+        """Combine two sets of enqueued notifications into one."""
         return EnqueueResult(new=self.new + other.new, known=self.known + other.known, about=self.about | other.about)
 
 
@@ -65,10 +66,10 @@ def decide_and_enqueue(
     is_new: bool = False,
     now: DatabaseClock | None = None,
 ) -> EnqueueResult:
-    """Decide notifications and write them to the outbox, in a transaction that the caller holds.
+    """Decide which notifications to send and write them to the outbox, in a transaction that the caller holds.
 
-    ``area``: the history's ``key_area``. ``is_new``: the invocation is new to the history, so superseded messages need not be
-    searched for it. ``now``: a clock to use instead of the database's.
+    ``area``: the project's namespace in the history (its ``key_area``). ``is_new``: the invocation is new to the history, so
+    superseded messages need not be searched for it. ``now``: a clock to use instead of the database's.
     """
     name, night = (invocation.invocation, summary_thread_key(invocation)) if invocation else ("", "")
     locked_at = lock_outbox(connection)

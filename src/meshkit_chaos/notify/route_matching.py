@@ -57,7 +57,7 @@ def match_route(route: Route, event: RoutedEvent) -> RouteMatch:
 
 
 def explain_route(routing: Routing, channel: Channel, event: RoutedEvent) -> str:
-    """Return why an event is routed to a channel, or "" if it is not."""
+    """Return a sentence that names the routes which send an event to a notification channel, or "" if none does."""
     if channel.keeps_tickets and event.occasion not in TICKET_OCCASIONS:
         return ""
     matched = [one for one in match_routes(routing, event) if one.taken and channel.id in one.to]

@@ -26,7 +26,10 @@ _LINK_PLACEHOLDERS: Final = {
 
 
 def lint_routing(text: NotifyText, routing: Routing, *, at: Location) -> None:
-    """Report the problems in a routes file that schema validation does not catch."""
+    """Report the problems in a notification routes file that schema validation does not catch.
+
+    ``text`` is the parsed file, ``routing`` its settings, and ``at`` the position to which problems are reported.
+    """
     _lint_duplicate_ids([one.id for one in text.channels], at=at.child("channels"))
     _lint_duplicate_ids([one.id for one in text.routes], at=at.child("routes"))
     for number, channel in enumerate(text.channels):
@@ -50,7 +53,7 @@ def lint_labels(routing: Routing, labels: ScenarioLabels, *, at: Location) -> No
 
 
 def _lint_duplicate_ids(names: Sequence[str], *, at: Location) -> None:
-    """Report each id that is used more than once."""
+    """Report a lint error for each channel or route id that is used more than once in the list at the position ``at``."""
     seen: Counter[str] = Counter()
     for number, name in enumerate(names):
         seen[name] += 1

@@ -47,7 +47,10 @@ def load_routing(data: bytes, *, path: str, labels: ScenarioLabels | None = None
 
 
 def _grammar(data: object, at: Location) -> type[NotifyText] | None:
-    """Return the file's grammar, with the plug-in channels that the file uses; None if one of them cannot be loaded."""
+    """Return the model that validates the notification routes file, extended with the plug-in channels that it uses.
+
+    Returns None, after reporting the error at the position ``at``, if a plug-in cannot be loaded.
+    """
     channel: Any = channel_grammar(data.get("channels") if isinstance(data, dict) else None, at=at.child("channels"))
     if channel is None:
         return None
@@ -60,7 +63,10 @@ def _grammar(data: object, at: Location) -> type[NotifyText] | None:
 
 
 def _hide_possible_secret(problem: Problem, root: YamlNode) -> Problem:
-    """Change an unknown-key problem in a channel to MC405, which hides the source line, if the value may be a secret."""
+    """Keep a lint problem about an unknown key in a channel from showing the key's value, if that may be a secret.
+
+    The problem's rule is changed to MC405, for which the source line is not printed. Other problems are returned unchanged.
+    """
     channels = root.child("channels")
     if problem.rule != "MC011" or channels is None:
         return problem

@@ -60,7 +60,10 @@ class Sender(Protocol):
 
     @property
     def lag(self) -> Duration:
-        """The longest time until the channel shows a sent message. Only then does a lookup prove that none arrived."""
+        """The longest time until a sent message becomes visible in the channel.
+
+        Only after this time does a search that finds nothing prove that the message did not arrive.
+        """
         ...
 
     def render(self, action: NotifyAction, thread: Sequence[Delivery]) -> RequestPreview:

@@ -21,7 +21,7 @@ def sparkline(trend: Trend) -> str:
 
 
 def format_trend_values(trend: Trend) -> str:
-    """Format a trend without its label: the bars, the newest value and the limit."""
+    """Format a series of values as a text sparkline without a label: the bars, the newest value and the limit."""
     values = tuple(value if value is not None and math.isfinite(value) else None for value in trend.values[-MAX_VALUES:])
     newest = values[-1] if values else None
     latest = "newest: no value" if newest is None else f"{_format_number(newest)}{trend.unit}"

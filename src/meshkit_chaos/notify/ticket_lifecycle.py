@@ -23,8 +23,8 @@ class TrackerTicket(Struct, frozen=True, kw_only=True):
     """A ticket as the issue tracker currently shows it.
 
     ``order`` increases with creation time, and times are wall-clock ns. ``refused``: it was closed as "won't fix", "not
-    planned" or similar. ``duplicate``: it was closed as a duplicate. ``marked``: it has our marker. ``said``: its description.
-    ``author``: the account that opened it.
+    planned" or similar. ``duplicate``: it was closed as a duplicate. ``marked``: it carries the key by which we recognise our
+    own tickets. ``said``: its description. ``author``: the account that opened it.
     """
 
     reference: str
@@ -68,7 +68,7 @@ def choose_ticket_step(failure: Ticket, tickets: Sequence[TrackerTicket], *, rul
 
 
 def _find_duplicates(kept: TrackerTicket, others: Sequence[TrackerTicket]) -> tuple[TrackerTicket, ...]:
-    """Return the other tickets that we opened too, which have our marker and the same author as the kept one."""
+    """Return the tickets that duplicate ``kept`` and that we opened too: they carry our key and have the same author."""
     return tuple(other for other in others if other.marked and other.author == kept.author)
 
 

@@ -60,7 +60,10 @@ class TrackerError(Exception):
 
 
 class TicketDraft(Struct, frozen=True, kw_only=True):
-    """A ticket that is about to be opened. ``key`` is its marker, and ``labels`` are added to the channel's labels."""
+    """An issue tracker ticket that is about to be opened.
+
+    ``key`` identifies its failure, so that the ticket can be found again. ``labels`` are added to the channel's labels.
+    """
 
     title: str
     blocks: tuple[TextBlock, ...]
@@ -99,11 +102,17 @@ class Tracker(Protocol):
         ...
 
     def find_tickets(self, key: str) -> Sequence[TrackerTicket]:
-        """Return all tickets with the label for this ticket key or, if there are none, with its marker."""
+        """Return all tickets that were opened for the recurring failure with this key.
+
+        They are found by their label or, if no ticket has it, by the key that we store in each ticket.
+        """
         ...
 
     def comments(self, reference: str, *, since: int) -> Iterable[str]:
-        """Return a ticket's comments from ``since`` (wall-clock ns) on, as text whose marker lines are intact."""
+        """Return the text of a ticket's comments from ``since`` (wall-clock ns) on.
+
+        The footer lines by which we recognise our own comments must stay intact.
+        """
         ...
 
     def preview_ticket(self, draft: TicketDraft) -> RequestPreview:
@@ -197,7 +206,10 @@ class TicketSender:
             return _adjust_for_partial(done, error.outcome)
 
     def look_up(self, action: NotifyAction, thread: Sequence[Delivery]) -> LookupResult:
-        """Check whether the ticket already has this notification's text, and the state that it should leave."""
+        """Check whether an earlier attempt delivered this notification to the issue tracker.
+
+        It did if the ticket has the notification's text and needs no further closing or reopening.
+        """
         failure = _ticket_data(action)
         if failure is None:
             return NotFound()
@@ -320,7 +332,10 @@ def _find_opened_by(action: NotifyAction, tickets: Iterable[TrackerTicket]) -> T
 
 
 def _adjust_for_partial(done: list[str], outcome: RetryLater | MaybeDelivered | Rejected) -> SendOutcome:
-    """Turn a retry into ``MaybeDelivered`` if some changes were already made, so that the tracker is checked first."""
+    """Return the outcome of a ticket update that failed after the changes in ``done`` had already been made.
+
+    If there are any, a retry becomes ``MaybeDelivered``, so that the tracker is checked before sending again.
+    """
     if done and isinstance(outcome, RetryLater):
         return MaybeDelivered(why=f"{' and '.join(dict.fromkeys(done))}, then {outcome.why}")
     return outcome

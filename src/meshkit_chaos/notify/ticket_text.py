@@ -84,17 +84,20 @@ def ticket_label(key: str) -> str:
 
 
 def has_ticket_marker(text: str, key: str) -> bool:
-    """Return whether a whole line of the text is the marker of the ticket with this key."""
+    """Return whether a ticket's text has the footer line that identifies it as our ticket for the failure ``key``."""
     return _has_marker_line(text, _TICKET_MARKER, key)
 
 
 def has_delivery_marker(text: str, key: str) -> bool:
-    """Return whether a whole line of the text is the marker of the notification with this key."""
+    """Return whether a ticket's text or comment has the footer line that shows that the notification ``key`` wrote it."""
     return _has_marker_line(text, _DELIVERY_MARKER, key)
 
 
 def _has_marker_line(text: str, label: str, key: str) -> bool:
-    """Return whether a whole line of the text is the visible or hidden marker. A quoted line does not count."""
+    """Return whether a whole line of a ticket's text is our identifying footer line with this label and key.
+
+    The line may be visible, or hidden in an HTML comment. A quoted line does not count.
+    """
     name = label.split()[1].rstrip(":")
     visible = rf"{re.escape(label)}`?{key}`?"
     hidden = rf"<!-- meshkit-chaos(?: [a-z]+=[0-9a-f]+)*? {name}={key}(?: [a-z]+=[0-9a-f]+)* -->"
@@ -108,7 +111,7 @@ def ticket_title(message: Message) -> str:
 
 
 def build_description(action: NotifyAction, step: TicketStep, owner: TrackerOwner) -> tuple[TextBlock, ...]:
-    """Build the description of a new ticket: the message, the owner, the reason and the markers."""
+    """Build the description of a new ticket: the message, the owner, why it was opened, and a footer with its keys."""
     blocks = [*_message_blocks(action.message)]
     if step.earlier is not None:
         blocks.insert(
@@ -126,7 +129,7 @@ def build_description(action: NotifyAction, step: TicketStep, owner: TrackerOwne
 
 
 def build_comment(action: NotifyAction, step: TicketStep) -> tuple[TextBlock, ...]:
-    """Build the comment for an existing ticket: the reason for the step, the message and the markers."""
+    """Build the comment for an existing ticket: why it is updated, reopened or closed, the message, and a footer with keys."""
     prefix = {"reopen": "Reopened: ", "close": "Closed: "}.get(step.do, "")
     sentence = f"{prefix}{step.reason}."
     first = _paragraph(TextSpan(text=sentence[:1].upper() + sentence[1:], strong=True), needed=True)
@@ -140,7 +143,7 @@ def build_duplicate_comment(action: NotifyAction, kept: TrackerTicket) -> tuple[
 
 
 def _message_blocks(message: Message) -> list[TextBlock]:
-    """Convert a message's lead, facts, trend, links, command and sections to ticket text blocks."""
+    """Convert a notification's first paragraph, facts, trend, links, command and lists to blocks of ticket text."""
     blocks = [_paragraph(TextSpan(text=_clip_span(message.lead) or ticket_title(message)), needed=True)]
     for fact in message.facts:
         value = TextSpan(text=_clip_span(fact.value), code=True) if fact.value.strip() else TextSpan(text="(nothing)")
@@ -164,7 +167,10 @@ def _section_blocks(section: Section) -> list[TextBlock]:
 
 
 def _marker_blocks(action: NotifyAction) -> tuple[TextBlock, ...]:
-    """Return the footer of a ticket text, with the hidden and visible markers of the ticket and the notification."""
+    """Return the footer of a ticket or comment, with the keys by which the ticket and the notification are found again.
+
+    The keys appear both as visible lines and in a hidden HTML comment.
+    """
     ticket, delivery = ticket_key(action), delivery_key(action)
     hidden = TextSpan(text=f"<!-- meshkit-chaos ticket={ticket} delivery={delivery} -->")
     return (
@@ -216,12 +222,12 @@ def _clip_span(text: str) -> str:
 
 
 def _sanitise(text: str) -> str:
-    """Return text as one printable line that cannot be mistaken for one of our markers."""
+    """Return text as one printable line that cannot be mistaken for the footer lines that identify our tickets."""
     return _break_markers(one_line(text))
 
 
 def _break_markers(text: str) -> str:
-    """Alter untrusted text so that none of its lines can be mistaken for one of our ticket markers."""
+    """Alter untrusted text so that it cannot imitate the footer lines by which we recognise our tickets and comments."""
     return re.sub(r"(?i)(chaos (?:ticket|delivery)):", r"\1 :", text.replace("<!--", "<! --"))
 
 

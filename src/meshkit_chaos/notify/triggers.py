@@ -21,10 +21,11 @@ from meshkit_chaos.notify.settings import Routing
 
 
 def build_results_trigger(routing: Routing) -> DeciderFactory:
-    """Return a function that builds the notification trigger for the results of one invocation."""
+    """Return a factory that creates, for one invocation's results, the function that decides its notifications."""
     from meshkit_chaos.notify.invocation_decisions import decide_notifications  # noqa: PLC0415  # start-up time
 
     def trigger_for(invocation: PastInvocation, scenarios: tuple[PastScenario, ...]) -> Decider:
+        """Return the function that decides which notifications to send about this invocation's results."""
         return lambda history, deliveries, now: decide_notifications(
             invocation, scenarios, history=history, deliveries=deliveries, routing=routing, now=now
         )
@@ -33,13 +34,14 @@ def build_results_trigger(routing: Routing) -> DeciderFactory:
 
 
 def build_gate_triggers(routing: Routing, decisions: Sequence[Decision], overrides: Path | None) -> tuple[Decider, ...]:
-    """Return the notification triggers for gate decisions and for overrides that expire soon.
+    """Return functions that decide which notifications to send about gate decisions and overrides that expire soon.
 
     The overrides file is read immediately. Raises UsageError and DocumentError.
     """
     from meshkit_chaos.notify.gate_decisions import decide_gate, decide_overrides  # noqa: PLC0415  # start-up time
 
     def trigger_for(decision: Decision) -> Decider:
+        """Return the function that decides which notifications to send about this release gate decision."""
         return lambda history, deliveries, now: decide_gate(
             decision, history=history, deliveries=deliveries, routing=routing, now=now
         )
@@ -47,15 +49,17 @@ def build_gate_triggers(routing: Routing, decisions: Sequence[Decision], overrid
     entries = read_overrides_at(overrides, None)
 
     def expiry_trigger(history: HistoryReader, deliveries: Sequence[Delivery], now: int) -> tuple[NotifyAction, ...]:
+        """Return the notifications to send about release gate overrides that expire soon."""
         return decide_overrides(entries, history=history, deliveries=deliveries, routing=routing, now=now)
 
     return (*map(trigger_for, decisions), *([expiry_trigger] if entries.entries else []))
 
 
 def build_missing_nightly_trigger(routing: Routing, policy: Path, *, report: Callable[[str], None]) -> Decider:
-    """Return the notification trigger for a missing nightly run, which also passes the status to ``report``.
+    """Return a function that decides which notifications to send if the scheduled nightly run is missing.
 
-    Raises UsageError if the policy has no schedule, and DocumentError if it is invalid.
+    That function also passes the nightly run's status to ``report``. Raises UsageError if the policy has no schedule, and
+    DocumentError if it is invalid.
     """
     from meshkit_chaos.notify.missing_nightly_decisions import decide_nightly, describe_nightly_status  # noqa: PLC0415  # start-up time
 
@@ -64,6 +68,7 @@ def build_missing_nightly_trigger(routing: Routing, policy: Path, *, report: Cal
         raise UsageError(f"{policy} has no schedule for the nightly run", hint="add `nightly: {cron: …}` to it")
 
     def decide(history: HistoryReader, deliveries: Sequence[Delivery], now: int) -> tuple[NotifyAction, ...]:
+        """Report whether the scheduled nightly run is missing, and return the notifications to send about that."""
         report(describe_nightly_status(nightly, history=history, deliveries=deliveries, now=now))
         return decide_nightly(nightly, history=history, deliveries=deliveries, routing=routing, now=now)
 
@@ -96,7 +101,7 @@ def resolve_invocation(history: History, name: str) -> str:
 
 
 def enqueue(history: History, decide: Decider) -> EnqueueResult:
-    """Evaluate a notification trigger, and put its messages in the outbox, retrying if the database is unavailable."""
+    """Call ``decide`` and put the notifications that it returns in the outbox, retrying if the database is unavailable."""
     from meshkit_chaos.notify.result_ingestion import enqueue_notifications as tell  # noqa: PLC0415  # start-up time
 
     return history.database.retry(tell, history, decide)

@@ -18,14 +18,20 @@ from meshkit_chaos.text_files import plain_utf8
 
 
 class _GitHubEnvironment(msgspec.Struct, frozen=True):
+    """A deployment environment that an approval applies to, in GitHub's API."""
+
     name: str
 
 
 class _GitHubUser(msgspec.Struct, frozen=True):
+    """The user who approved or rejected a deployment, in GitHub's API."""
+
     login: str
 
 
 class _GitHubApproval(msgspec.Struct, frozen=True):
+    """One approval or rejection of a workflow run's deployment, in GitHub's API."""
+
     state: str
     user: _GitHubUser
     environments: tuple[_GitHubEnvironment, ...]
@@ -73,25 +79,35 @@ class _TimelineRecord(msgspec.Struct, frozen=True, rename="camel"):
 
 
 class _AzureTimeline(msgspec.Struct, frozen=True):
+    """The timeline of an Azure pipeline run, which lists its stages, jobs and approvals."""
+
     records: tuple[_TimelineRecord, ...]
 
 
 class _AzureIdentity(msgspec.Struct, frozen=True, rename="camel"):
+    """A user in the Azure DevOps API."""
+
     id: str
     unique_name: str
 
 
 class _AzureApprovalStep(msgspec.Struct, frozen=True, rename="camel"):
+    """One approver's decision within an approval of an Azure pipeline run."""
+
     status: str
     actual_approver: _AzureIdentity | None = None
 
 
 class _AzureApproval(msgspec.Struct, frozen=True):
+    """A manual approval of an Azure pipeline run, with its status and the decision of each approver."""
+
     status: str
     steps: tuple[_AzureApprovalStep, ...]
 
 
 class _AzureApprovals(msgspec.Struct, frozen=True):
+    """The response of the Azure DevOps API that lists pipeline approvals."""
+
     value: tuple[_AzureApproval, ...]
 
 
@@ -168,7 +184,7 @@ def azure_approver(data: bytes, *, authors: tuple[str, ...]) -> str:
 
 
 def _ancestors(record: _TimelineRecord, records: dict[str, _TimelineRecord]) -> Iterator[_TimelineRecord]:
-    """Yield a timeline record's parent, grandparent and so on, stopping at a cycle."""
+    """Yield the parent, grandparent and so on of an entry in an Azure pipeline run's timeline, stopping at a cycle."""
     seen = {record.id}
     while (parent := records.get(record.parent_id or "")) is not None and parent.id not in seen:
         seen.add(parent.id)

@@ -20,7 +20,7 @@ _ATTEMPT: Final = re.compile(r"attempt", re.IGNORECASE)
 
 
 def reused_artifact_names(definition: PipelineDefinition) -> Iterator[Problem]:
-    """Find artifacts whose name does not contain the number of the attempt."""
+    """Find CI artifacts that a rerun of a job cannot publish again, because their name lacks the attempt number."""
     platform = PLATFORMS[definition.platform]
     for job in definition.jobs:
         if not any(tool_calls(step) for step in job.steps):

@@ -25,7 +25,7 @@ _MAX_TEXT_LENGTH: Final = 1_000
 def format_annotations(invocation: InvocationVerdict, *, platform: str) -> str:
     """Return CI log lines with an error for each scenario that did not pass and a warning for each flaky pass.
 
-    A clean pass produces no lines. An invocation that did not pass always produces at least one error.
+    A clean pass produces no lines. If the overall verdict is not a pass, there is always at least one error.
     """
     line = PLATFORMS[platform].annotation
     return "".join(
@@ -34,7 +34,7 @@ def format_annotations(invocation: InvocationVerdict, *, platform: str) -> str:
 
 
 def _collect_annotations(invocation: InvocationVerdict) -> Iterator[tuple[Level, str]]:
-    """Yield the level and text of each annotation for an invocation, with the most urgent errors first."""
+    """Yield the level and text of each CI annotation for the scenario results, with the most urgent errors first."""
     not_passed = sorted(
         (item for item in invocation.scenarios if item.verdict != "pass"), key=lambda item: URGENCY[item.verdict]
     )

@@ -25,7 +25,7 @@ _RESERVED_VARIABLES: Final = re.compile(
 
 
 class ClusterText(StrictModel):
-    """One cluster."""
+    """The YAML keys of one cluster on which the nightly pipeline runs scenarios: its environment, runner and secrets."""
 
     id: Identifier = required_key("The name of the cluster. Its results get the subject label `cluster=ID`.", examples=["eu-1"])
     environment: Line = required_key(
@@ -43,7 +43,7 @@ class ClusterText(StrictModel):
 
 
 class MatrixText(StrictModel):
-    """The clusters that a nightly run covers."""
+    """The YAML keys of ``clusters.yaml``, which lists the clusters on which the nightly pipeline runs scenarios."""
 
     version: Version = required_key("The version of the file format.", examples=[1])
     clusters: Annotated[list[ClusterText], Field(min_length=1, max_length=MAX_CLUSTERS)] = required_key(
@@ -66,6 +66,7 @@ def load_matrix(data: bytes, *, path: str, platform: str | None = None) -> LoadR
 
 
 def _build_cluster(text: ClusterText) -> Cluster:
+    """Convert one validated entry of ``clusters.yaml`` to the settings of that cluster's CI job."""
     return Cluster(
         id=text.id,
         environment=text.environment,
@@ -76,7 +77,10 @@ def _build_cluster(text: ClusterText) -> Cluster:
 
 
 def _lint_clusters(clusters: list[ClusterText], platform: str | None, *, at: Location) -> None:
-    """Report duplicate cluster ids, and invalid environment paths, runner labels and secret names."""
+    """Report errors in ``clusters.yaml``: duplicate ids, and invalid environment paths, runner labels and secret names.
+
+    ``at`` is the position of the list in the file.
+    """
     files = {name for cluster in clusters for name in cluster.secret_files or ()}
     lines: dict[str, int] = {}
     for number, cluster in enumerate(clusters):
@@ -95,7 +99,7 @@ def _lint_clusters(clusters: list[ClusterText], platform: str | None, *, at: Loc
 
 
 def _lint_runner(labels: list[str], platform: str | None, *, at: Location) -> None:
-    """Report runner labels that are invalid, or more labels than the CI platform allows."""
+    """Report CI runner labels that are invalid, or more labels than the CI platform allows. ``at`` is their position."""
     if platform and len(labels) > 1 and (hint := PLATFORMS[platform].single_runner_hint):
         at.report("MC014", f"{len(labels)} pools are listed", hint=hint)
     for number, label in enumerate(labels):
@@ -105,7 +109,10 @@ def _lint_runner(labels: list[str], platform: str | None, *, at: Location) -> No
 
 
 def _lint_secrets(names: list[str], *, files: set[str], at: Location) -> None:
-    """Report secret names that the generated pipelines reserve, or that are also used for secret ``files``."""
+    """Report secret names that the generated pipelines reserve, or that are also used for secret ``files``.
+
+    ``at`` is the position of the list in the YAML file.
+    """
     for number, name in enumerate(names):
         if _RESERVED_VARIABLES.fullmatch(name):
             at.child(number).report(

@@ -136,7 +136,7 @@ def _find_tolerated_missing_results(definition: PipelineDefinition) -> Iterator[
 
 
 def _find_skippable_gates(definition: PipelineDefinition) -> Iterator[Problem]:
-    """Find gate jobs and gate steps that a condition or an earlier failure can skip."""
+    """Find CI jobs and steps that check the release gate, but that a condition or an earlier failure can skip."""
     key, always = PLATFORMS[definition.platform].condition_key, PLATFORMS[definition.platform].always
     for job in definition.jobs:
         if not is_gate(job):
@@ -164,7 +164,7 @@ def _find_skippable_gates(definition: PipelineDefinition) -> Iterator[Problem]:
 
 
 def _find_ignored_gates(definition: PipelineDefinition) -> Iterator[Problem]:
-    """Find jobs that depend on a gate but can run even if it did not open."""
+    """Find CI jobs that depend on the release gate's job, but can run even if the gate did not allow the release."""
     gates = {job.id: job for job in definition.jobs if is_gate(job)}
     for job in definition.jobs:
         needed_gates = gates.keys() & set(job.needs)

@@ -44,7 +44,7 @@ def runs_command(job: Job, *commands: str) -> bool:
 
 
 def is_gate(job: Job) -> bool:
-    """Return whether a job runs ``gate check`` itself or calls a pipeline file that does."""
+    """Return whether a CI job checks the release gate: it runs ``gate check``, or calls a pipeline file that does."""
     return job.calls_gate or runs_command(job, "gate check") or _GATE_FILE.search(called_file(job)) is not None
 
 
@@ -84,6 +84,7 @@ def targets_enterprise_server(definition: PipelineDefinition) -> bool:
 
 
 def _file_name(path: str) -> str:
+    """Return the last component of a path that is separated by slashes."""
     return path.rpartition("/")[2]
 
 
@@ -123,12 +124,15 @@ def always_runs(condition: YamlNode) -> bool:
 
 
 def only_notifies(job: Job) -> bool:
-    """Return whether a job sends notifications and has no script that could be a release."""
+    """Return whether a CI job only sends notifications, and has no other script that could publish a release."""
     return sends_notifications(job) and _has_only_tool_scripts(job)
 
 
 def only_exports_dashboard(job: Job) -> bool:
-    """Return whether a job exports the dashboard, evaluates nothing, and has no script that could be a release."""
+    """Return whether a CI job only exports the dashboard.
+
+    Such a job runs no scenarios or checks, and has no other script that could publish a release.
+    """
     critical = [
         call for step in job.steps for call in tool_calls(step) if call.is_critical and not call.is_command("history pull")
     ]
@@ -157,4 +161,5 @@ def sends_notifications(job: Job) -> bool:
 
 
 def _is_install_step(step: PipelineStep) -> bool:
+    """Return whether a CI step appears to install something, judging by its name or its script."""
     return "Install" in (step.text("name"), step.text("displayName")) or _INSTALL.search(scalar_text(step.script)) is not None

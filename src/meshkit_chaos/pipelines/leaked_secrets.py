@@ -34,7 +34,7 @@ def withhold_leaked_files(out: Path, results: Results) -> tuple[str, ...]:
 
 
 def _replace_with_notice(folder: Path, leaked: ev.SecretLeaked) -> bool:
-    """Overwrite the file that a secret leaked into with a notice, and return whether that succeeded.
+    """Overwrite the file that a secret leaked into with a one-line notice, and return whether that succeeded.
 
     The journal, the samples and files outside the run's directory are never overwritten.
     """
@@ -50,7 +50,7 @@ def _replace_with_notice(folder: Path, leaked: ev.SecretLeaked) -> bool:
 
 
 def _quarantine_results(out: Path, leaked: ev.SecretLeaked) -> CannotRun:
-    """Rename the results directory so that it is not uploaded, and return the error for the caller to raise."""
+    """Rename a results directory that contains a leaked secret so that it is not uploaded. Return the error to raise."""
     destination = out.with_name(out.name + QUARANTINE_SUFFIX)
     try:
         out.rename(destination)

@@ -57,7 +57,7 @@ class ToolCall:
 
 @dataclass(frozen=True, slots=True)
 class SwallowedFailure:
-    """A call whose failure the script hides, with an explanation and a suggested fix."""
+    """A call of ``meshkit-chaos`` whose failing exit code a shell script hides, with an explanation and a suggested fix."""
 
     call: ToolCall
     explanation: str
@@ -113,7 +113,10 @@ def find_swallowed_failures(script: str, *, errexit: bool, pipefail: bool) -> It
 
 
 def _swallowed_by_trap(call: ToolCall, before: str) -> SwallowedFailure | None:
-    """Return the hidden failure if the script ``before`` the call sets a trap that exits with 0, or else None."""
+    """Detect a shell ``trap`` that exits with 0 and so hides the failure of a ``meshkit-chaos`` call, or return None.
+
+    ``before`` is the script up to the call.
+    """
     if not _TRAP_EXIT_ZERO.search(before):
         return None
     return SwallowedFailure(
@@ -131,9 +134,9 @@ def _is_option_on(text: str, *, on: re.Pattern[str], off: re.Pattern[str], initi
 
 
 def _swallowed_on_same_line(call: ToolCall, after: str, *, pipefail: bool) -> SwallowedFailure | None:
-    """Return how the call's own line hides its failure, such as with a pipe or ``||``, or None if it does not.
+    """Detect shell syntax on a call's own line that hides its failing exit code, such as a pipe or ``||``.
 
-    ``after`` is the rest of the script.
+    ``after`` is the rest of the script. Return None if the line hides nothing.
     """
     rest = _mask_quoted(call.line.text[call.end :])
     if _is_substituted_argument(call):
@@ -183,7 +186,10 @@ def _is_condition(call: ToolCall) -> bool:
 
 
 def _swallowed_by_later_lines(call: ToolCall, after: str, *, errexit: bool) -> SwallowedFailure | None:
-    """Return the hidden failure if the script continues ``after`` the call and drops its exit code, or else None."""
+    """Detect that a shell script continues after a failed ``meshkit-chaos`` call and drops its exit code.
+
+    ``after`` is the rest of the script, and ``errexit`` is whether ``set -e`` is on. Return None if the exit code is kept.
+    """
     saved = _SAVES_STATUS.search(after)
     if errexit or not after or (saved and _exits_with_variable(saved[1], after)) or re.match(r"\s*exec\b", call.line.text):
         return None
@@ -193,7 +199,10 @@ def _swallowed_by_later_lines(call: ToolCall, after: str, *, errexit: bool) -> S
 
 
 def _propagates_failure(alternative: str, after: str) -> bool:
-    """Return whether the ``alternative`` after ``||`` exits with an error, at once or in the script ``after`` it."""
+    """Return whether the shell code after ``||`` (``alternative``) still makes the script exit with an error.
+
+    It may exit at once, or save the exit code for the rest of the script (``after``) to exit with.
+    """
     saved = _SAVES_STATUS.match(alternative)
     return _FAILING_EXIT.search(alternative) is not None or (
         saved is not None and _exits_with_variable(saved[1], alternative + "\n" + after)

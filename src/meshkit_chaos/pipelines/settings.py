@@ -103,7 +103,7 @@ class PipelineSettings(Struct, frozen=True, kw_only=True):
 
     @property
     def documents(self) -> tuple[str, ...]:
-        """The paths of all YAML files that the nightly run or the gate reads. Environment ids are omitted."""
+        """The paths of all YAML files that the nightly run or the release gate reads. Environment ids are omitted."""
         environments = [name for name in self.environments if name.endswith((".yaml", ".yml"))]
         named = (self.file, self.tests, *environments, self.simulated, self.policy, self.routes)
         return tuple(dict.fromkeys(name for name in named if name))

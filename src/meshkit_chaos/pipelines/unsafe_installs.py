@@ -26,7 +26,10 @@ _REQUIREMENT_OPTIONS: Final = ("--with", "--from", "--spec")
 
 
 class UnsafeInstall(Struct, frozen=True):
-    """An unsafe package requirement: its text in the script (``written``), and ``why`` it is unsafe."""
+    """A way of installing ``meshkit-chaos`` in a CI script that could fetch someone else's code.
+
+    ``written`` is the package requirement as the script has it, and ``why`` explains why it is unsafe.
+    """
 
     written: str
     why: str

@@ -17,12 +17,15 @@ _EXTRA_SAMPLES = 3  # the same margin that a real run waits after an observation
 
 
 def without_faults(plan: Plan) -> Plan:
-    """Return the plan of the control run for a plan, with its faults replaced by no-ops."""
+    """Return a copy of a run's plan with its faults replaced by no-ops, for a control run with the same timing."""
     return structs.replace(plan, nodes=(*(_to_control_node(node, plan) for node in plan.nodes), *_rollback_placeholders(plan)))
 
 
 def _to_control_node(node: Node, plan: Plan) -> Node:
-    """Return a node's equivalent in a control run, which injects nothing and never aborts on a timeout."""
+    """Return a plan node's equivalent in a control run (a run without its faults).
+
+    It injects nothing and never aborts on a timeout.
+    """
     match node:
         case InjectNode():
             return OmittedFaultNode(id=node.id, after=node.after, injection=node.id, fault=node.step.fault)
@@ -47,7 +50,10 @@ def _fault_name_of(injection: str, plan: Plan) -> str:
 
 
 def _rollback_placeholders(plan: Plan) -> Iterator[Node]:
-    """Yield nodes that wait out the observation time, then mark where the rollback would revert each fault."""
+    """Yield the plan nodes that imitate the final rollback in a control run (a run without its faults).
+
+    They wait out the observation time, then mark when each fault that has no revert step would be reverted.
+    """
     reverted = {node.injection for node in plan.nodes if isinstance(node, RevertNode)}
     active = [node.id for node in plan.nodes if isinstance(node, InjectNode) and node.id not in reverted]
     if not active:

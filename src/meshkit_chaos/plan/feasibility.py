@@ -30,7 +30,10 @@ _TARGET_MEMBERS_HINT = "target members instead, or choose another fault"
 
 
 def check_dependency_target(step: FaultStep, fault: Fault, environment: EnvironmentDescription) -> Iterator[PlanRejection]:
-    """Yield the reasons why a fault cannot target the step's dependency. Members and unknown names give none."""
+    """Yield the reasons why a step's fault cannot target a dependency, such as a data store that the system needs.
+
+    Nothing is yielded if the target is a member or an unknown name.
+    """
     dependency = next((candidate for candidate in environment.dependencies if candidate.name == step.target.dependency), None)
     if dependency is None:
         return
@@ -213,13 +216,19 @@ def _dry_run_injection(step: FaultStep, fault: Fault, environment: EnvironmentDe
 def _stand_in_role_holders(
     step: FaultStep, fault: Fault, untargeted: list[str], environment: EnvironmentDescription
 ) -> dict[str, frozenset[str]]:
-    """Assign a different untargeted member to each role that the parameters name, since real holders are unknown."""
+    """Pick a placeholder member for each role, such as leader, that a fault's parameters name.
+
+    This is for a dry run before the real holders are known. Each role gets a different ``untargeted`` member.
+    """
     named = [name for name in names_in_parameters(fault, step.parameters) if name in environment.roles]
     return {role: frozenset(untargeted[-1 - place :][:1]) for place, role in enumerate(named) if role != step.target.role}
 
 
 def _check_graph(nodes: tuple[Node, ...], capabilities: Capabilities, max_members: int) -> Iterable[PlanRejection]:
-    """Yield rejections for reverts without an injection, and for overlaps that conflict or exceed the blast radius."""
+    """Yield the reasons why a plan's sequence of faults cannot run.
+
+    These are reverts without an injection, and overlapping faults that conflict or exceed the blast radius of ``max_members``.
+    """
     for node in nodes:
         if isinstance(node, RevertNode) and not _is_injected_before(node, nodes):
             reason = f"the step reverts {node.injection!r}, which has not been injected at that point"
@@ -241,7 +250,7 @@ def _check_graph(nodes: tuple[Node, ...], capabilities: Capabilities, max_member
 
 
 def _check_targets_available(node: InjectNode, active: list[InjectNode], members: tuple[str, ...]) -> PlanRejection | None:
-    """Return a rejection if active faults have taken out so many candidates that too few remain to target."""
+    """Return why a fault cannot be injected if ``active`` faults leave too few running members to target, or else None."""
     fault, target = CATALOGUE.get(node.step.fault), node.step.target
     step_by_member = {member: earlier.step for earlier in active for member in certainly_down(earlier, members)}
     candidates = (target.dependency,) if target.dependency is not None else target.names or members

@@ -12,9 +12,10 @@ from meshkit_chaos.slo import Objective
 
 
 def injections_evaluated_by(objective: Objective, objectives: Sequence[Objective], injected: Sequence[str]) -> tuple[str, ...]:
-    """Return the injections that a ``converge`` objective evaluates: those of its step, and later unclaimed ones.
+    """Return the injections after which a ``converge`` (recovery time) objective is evaluated.
 
-    An injection that no objective on the indicator names belongs to the objective of the nearest earlier step.
+    ``injected`` holds the run's injections in order. The objective gets those of its own step. An injection that no objective
+    on the same indicator names belongs to the objective of the nearest earlier step.
     """
     others = [other for other in objectives if other.indicator == objective.indicator and other.type.measures == "recovery"]
     named = {other.after for other in others if other.after is not None}

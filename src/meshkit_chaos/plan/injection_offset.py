@@ -31,5 +31,8 @@ def seed_of_night(number: int) -> int:
 
 
 def seeded_injection_offset(spread: Duration, *, seed: int) -> Duration:
-    """Return the seed's injection offset, from 0 up to but excluding ``spread``, in whole milliseconds."""
+    """Return how long a run waits after its baseline before the first injection, as determined by its seed.
+
+    The delay is from 0 up to but excluding ``spread``, in whole milliseconds.
+    """
     return Duration(seed * _GOLDEN_FRACTION % 2**64 * spread.ns // 2**64 // _MILLISECOND_NS * _MILLISECOND_NS)

@@ -34,10 +34,10 @@ def certainly_active_before(nodes: tuple[Node, ...]) -> dict[str, tuple[str, ...
 
 
 def min_members_down(injections: Iterable[InjectNode], members: tuple[str, ...]) -> int:
-    """Return the fewest members that the injections, applied in order, take out of service together.
+    """Return the fewest members that the injections, applied in order, stop or pause together.
 
-    A member that is named twice counts once. A fault that can be stacked on others takes no member out. Any other injection
-    takes out a member that no other fault has.
+    A member that is named twice counts once. A fault that leaves its members running counts for none. Any other injection takes
+    out a member that no other fault has.
     """
     known, minimum = frozenset[str](), 0
     for node in injections:

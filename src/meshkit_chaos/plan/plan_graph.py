@@ -28,7 +28,7 @@ class InjectNode(Struct, frozen=True, kw_only=True, tag_field="node", tag="injec
 
 
 class HoldNode(Struct, frozen=True, kw_only=True, tag_field="node", tag="hold"):
-    """A plan node that waits for a fixed time: a fault's hold, or a wait step."""
+    """A plan node that waits for a fixed time, either to keep a fault active or for a wait step."""
 
     id: str
     after: tuple[str, ...]
@@ -64,7 +64,10 @@ class RevertNode(Struct, frozen=True, kw_only=True, tag_field="node", tag="rever
 
 
 class OmittedFaultNode(Struct, frozen=True, kw_only=True, tag_field="node", tag="left-out"):
-    """A no-op plan node that marks where a control run omits an injection or, with ``undo``, its revert."""
+    """A no-op plan node in a control run, which is a run without its faults.
+
+    It marks where the normal run would inject a fault or, with ``undo``, revert it.
+    """
 
     id: str
     after: tuple[str, ...]
@@ -77,10 +80,11 @@ Node = InjectNode | HoldNode | UntilNode | RevertNode | AdjustNode | OmittedFaul
 
 
 class Capabilities(Struct, frozen=True, kw_only=True):
-    """What an environment offers to the planner: its members, roles and supported actions.
+    """What an environment offers to the planner: its members, roles and supported actions (``levers``).
 
-    ``tells_identity`` is whether a replaced member process can be detected. ``conditions`` are listed apart from ``levers``, so
-    that older versions that do not know them can still read the rest.
+    ``tells_identity`` is whether a replaced member process can be detected. ``conditions`` are the actions that impose a
+    lasting state, such as a resource limit. They are listed apart from ``levers``, so that older versions that do not know them
+    can still read the rest.
     """
 
     members: tuple[str, ...]
@@ -91,7 +95,7 @@ class Capabilities(Struct, frozen=True, kw_only=True):
 
     @property
     def all_levers(self) -> frozenset[LeverName]:
-        """All supported actions, including the conditions and the ``lift`` action that removes them."""
+        """All actions that the environment supports, including resource limits and other conditions, and lifting those."""
         return frozenset((*self.levers, *self.conditions, *(("lift",) if self.conditions else ())))
 
 
@@ -125,15 +129,18 @@ class Plan(Struct, frozen=True, kw_only=True):
 
     @property
     def control(self) -> bool:
-        """Whether this is the plan of a control run, whose faults were omitted."""
+        """Whether this is the plan of a control run, which has the timing of a normal run but omits its faults."""
         return any(isinstance(node, OmittedFaultNode) for node in self.nodes)
 
     @property
     def injection_window(self) -> Duration:
-        """The window that contains the injection offset. Zero without faults, or if a chosen offset is beyond it."""
+        """The length of the period after the baseline within which the first fault is injected.
+
+        It is zero without faults, or if an explicitly chosen injection time lies beyond that period.
+        """
         return Duration(0) if self.quiet or self.moment >= self.scenario.spread else self.scenario.spread
 
     @property
     def steady_state_duration(self) -> Duration:
-        """How long the steady state must hold before the first step: the baseline plus the injection offset."""
+        """How long the steady state must hold before the first step: the baseline plus the delay of the first injection."""
         return self.scenario.steady_state.lasting + self.moment

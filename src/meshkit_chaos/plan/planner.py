@@ -51,9 +51,10 @@ def make_plan(
     seed: int,
     moment: Duration | None = None,
 ) -> Plan:
-    """Build the plan of one run. The injection offset is ``moment``, or is else chosen by the seed.
+    """Build the plan of one run of a scenario in an environment.
 
-    Raises CannotRun with all reasons if the scenario cannot run in the environment.
+    ``moment`` is the delay from the end of the baseline to the first injection, and is chosen by the seed if it is None. Raises
+    CannotRun with all reasons if the scenario cannot run in the environment.
     """
     reasons = find_plan_rejections(scenario, environment, capabilities, seed=seed)
     if reasons:

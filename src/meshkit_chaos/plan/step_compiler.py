@@ -123,7 +123,11 @@ class _StepCompiler:
         return after
 
     def _add_fault_step(self, step: FaultStep, after: Predecessors, suffix: str) -> Predecessors:
-        """Add the nodes of a fault step: its ``when`` condition, then one injection, or one per member in turn."""
+        """Add the plan nodes of a fault step, and return the ids of the last ones.
+
+        They wait for the step's ``when`` condition, then inject the fault once, or into one member after another for a rolling
+        fault.
+        """
         if step.when is not None:
             after = self._add_until(step.when, f"{step.id}{suffix}.when", after)
         fault = CATALOGUE.get(step.fault)
@@ -150,7 +154,7 @@ class _StepCompiler:
         )
 
     def _add_injection(self, step: FaultStep, fault: Fault | None, name: str, after: Predecessors) -> Predecessors:
-        """Add one injection with its ramp, hold and revert nodes, and return the ids of the last nodes."""
+        """Add the plan nodes that inject one fault, ramp its intensity, keep it active and revert it. Return the last ids."""
         self.nodes.append(InjectNode(id=name, after=after, step=step, deadline=_ZERO))
         ramped = self._add_ramp(step, fault, name)
         last: Predecessors = ramped or (name,)
@@ -162,7 +166,10 @@ class _StepCompiler:
         return (f"{name}.revert",)
 
     def _add_ramp(self, step: FaultStep, fault: Fault | None, name: str) -> Predecessors:
-        """Add a wait node and an adjust node per ramp step. Return the last id, or nothing if there is no ramp."""
+        """Add the plan nodes that gradually change a parameter of the injection ``name``: a wait and a change per step.
+
+        Return the last node's id, or nothing if the step has no ramp.
+        """
         ramp = step.ramp
         parameter = (
             next((candidate for candidate in fault.parameters if ramp and candidate.name == ramp.parameter), None)

@@ -28,9 +28,9 @@ def candidates_of(target: Target, *, members: tuple[str, ...], roles: dict[str, 
 
 
 def excluded_from_targets(step: FaultStep) -> tuple[str, ...]:
-    """Return the names that a fault's parameters use, such as peers or a bridge, which cannot be chosen as targets.
+    """Return the members and roles that a step cannot target, because its fault's parameters give them another part.
 
-    The result is empty if the target lists its members by name.
+    Examples are the peers or the bridge of a network partition. The result is empty if the target lists its members by name.
     """
     fault = CATALOGUE.get(step.fault)
     return () if fault is None or step.target.names else names_in_parameters(fault, step.parameters)

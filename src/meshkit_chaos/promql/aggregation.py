@@ -45,7 +45,7 @@ def aggregate(node: Aggregation, samples: Iterable[Sample], parameter: float | N
 
 
 def count_values(node: Aggregation, samples: Iterable[Sample], name: str) -> list[Sample]:
-    """Count the samples that have each value, and put the value into the label ``name``."""
+    """Implement PromQL's ``count_values``: count the samples with each value, which goes into the label ``name``."""
     labels = (*node.labels, name) if node.by else node.labels
     counting = Aggregation("count", node.body, node.by, labels, None)
     return aggregate(
@@ -79,6 +79,7 @@ def _select_top_k(op: str, k: int, samples: list[Sample]) -> list[Sample]:
     direction = -1.0 if op == "topk" else 1.0
 
     def sort_key(sample: Sample) -> tuple[bool, float, Labels]:
+        """Return a sample's rank for topk or bottomk: by value with NaN last, and then by labels."""
         unknown = math.isnan(sample.value)
         return unknown, 0.0 if unknown else direction * sample.value, sample.labels
 

@@ -72,10 +72,12 @@ def ceil(value: float) -> float:
 
 
 def sign(value: float) -> float:
+    """Implement PromQL's ``sgn``: return 1 or -1 by the value's sign, and leave zero and NaN unchanged."""
     return value if value == 0 or math.isnan(value) else math.copysign(1.0, value)
 
 
 def exp(value: float) -> float:
+    """Return e to the power ``value``, or infinity instead of an overflow error."""
     try:
         return math.exp(value)
     except OverflowError:
@@ -83,6 +85,7 @@ def exp(value: float) -> float:
 
 
 def sqrt(value: float) -> float:
+    """Return the square root, or NaN instead of an error for a negative value."""
     return NAN if value < 0 else math.sqrt(value)
 
 
@@ -90,6 +93,7 @@ def safe_logarithm(function: Callable[[float], float]) -> Callable[[float], floa
     """Wrap a logarithm so that it returns -Inf for zero and NaN for negative values, instead of raising."""
 
     def log(value: float) -> float:
+        """Return the logarithm, or -Inf for zero and NaN for a negative value."""
         if value == 0:
             return -INF
         return NAN if value < 0 else function(value)

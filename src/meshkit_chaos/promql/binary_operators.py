@@ -44,7 +44,7 @@ def match_key_function(matching: Matching) -> Callable[[Labels], Labels]:
 
 
 def set_operation(node: Binary, left: Sequence[Sample], right: Sequence[Sample]) -> list[Sample]:
-    """Apply ``and``, ``or`` or ``unless`` to two vectors."""
+    """Apply the PromQL set operator ``and``, ``or`` or ``unless`` to two instant vectors."""
     signature = match_key_function(node.matching)
     if node.op == "or":
         left_keys = {signature(sample.labels) for sample in left}
@@ -98,7 +98,10 @@ def _index_by_match_key(node: Binary, samples: Sequence[Sample], signature: Call
 
 
 def _apply_operator(node: Binary, many_value: float, one_value: float, *, swapped: bool) -> float | None:
-    """Apply the operator to a matched pair of values; None if a comparison filters the pair out."""
+    """Apply a PromQL binary operator to the values of two matched series; None if a comparison filters them out.
+
+    ``many_value`` is from the "many" side of the vector match, which is the left operand unless ``swapped``.
+    """
     left, right = (one_value, many_value) if swapped else (many_value, one_value)
     if node.op not in COMPARISONS:
         return ARITHMETIC[node.op](left, right)
@@ -123,9 +126,9 @@ def _result_labels(node: Binary, many_labels: Labels, one_labels: Labels) -> Lab
 
 
 def _reject_duplicate_match(node: Binary, used: dict[Labels, Labels], result: Labels, source: Labels) -> None:
-    """Record a match in ``used``, and raise EvaluationError if it is a duplicate.
+    """Record a PromQL vector match of the series ``source`` in ``used``, and raise EvaluationError if it is a duplicate.
 
-    One-to-one matching may use each match group once. Many-to-one matching may produce each result once.
+    One-to-one matching may use each match group once. Many-to-one matching may produce each ``result`` label set once.
     """
     key = () if node.matching.cardinality == "one-to-one" else result
     if key in used:

@@ -24,14 +24,14 @@ _MAX_SHOWN_VALUES: Final = 6
 
 
 def is_filter(node: Node) -> bool:
-    """Return whether an operation can turn series that are present into an empty result."""
+    """Return whether a PromQL operation, such as a comparison, can return nothing although its series are present."""
     if isinstance(node, Binary):
         return node.op in {"and", "unless"} or (node.op in COMPARISONS and not node.returns_bool)
     return isinstance(node, Call) and node.function in ABSENCE_TESTS
 
 
 def find_measured_parts(node: Node) -> Iterator[Node]:
-    """Yield the largest subexpressions that are empty only if data is missing.
+    """Yield the largest subexpressions of a PromQL query that are empty only if data is missing, not by filtering.
 
     The argument of ``absent()`` and the right side of ``unless`` are left out, because the query expects them to be empty.
     """
@@ -55,18 +55,22 @@ def _is_scalar_call(node: Node) -> bool:
 
 
 def _is_set_operation(node: Node) -> bool:
+    """Return whether a PromQL expression is an ``and``, ``or`` or ``unless`` operation."""
     return isinstance(node, Binary) and node.op in SET_OPERATORS
 
 
 def _is_unfiltered(node: Node) -> bool:
-    """Return whether an expression contains no filter and no set operation."""
+    """Return whether a PromQL expression contains no filtering comparison, ``absent()``, ``and``, ``or`` or ``unless``."""
     return not any(is_filter(inner) or _is_set_operation(inner) for inner in walk(node))
 
 
 def explain_empty(
     evaluator: Evaluator, node: Node, storage: Storage, at_ns: int, corrections: Corrections | None = None
 ) -> str:
-    """Explain why a subexpression from ``find_measured_parts`` is empty; "" if it is not. Raises EvaluationError."""
+    """Explain why a PromQL subexpression that should have data returns no series at a time; "" if it returns some.
+
+    ``node`` comes from ``find_measured_parts``. Raises EvaluationError.
+    """
     if isinstance(node, Selector):
         return _explain_empty_selector(evaluator, node, storage, at_ns)
     if kind_of(node) == "vector" and evaluator.part(node, storage, at_ns, corrections):
@@ -80,7 +84,7 @@ def explain_empty(
 
 
 def _explain_empty_operation(node: Node) -> str:
-    """Explain why an operation is empty although its operands are not."""
+    """Explain why a PromQL operation returns no series although its operands have some."""
     if isinstance(node, Binary):
         return f"no series on the left of '{node.op}' has the same labels as a series on the right"
     if isinstance(node, Call) and any(kind_of(arg) == "matrix" for arg in node.args):
@@ -108,7 +112,10 @@ def _explain_empty_selector(evaluator: Evaluator, selector: Selector, storage: S
 
 
 def explain_failed_matcher(selector: Selector, series: Sequence[Labels], view: LabelView = AS_STORED) -> str:
-    """Name the first matcher that excludes all remaining series, and the values that exist; "" if a series matches."""
+    """Explain which label matcher of a PromQL selector excludes the last of the ``series``; "" if a series matches.
+
+    The explanation lists the values that the label does have.
+    """
     for index, matcher in enumerate(selector.matchers):
         remaining = [labels for labels in series if view.accepts(matcher, labels)]
         if series and not remaining:

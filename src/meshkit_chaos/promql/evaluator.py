@@ -57,10 +57,16 @@ _DEFAULT_SETTINGS: Final = EvaluationSettings()
 
 
 class Corrections(Protocol):
-    """Hooks that correct an evaluation with evidence that the record contains and PromQL ignores."""
+    """Hooks that adjust a PromQL evaluation with facts from the recorded run that plain PromQL would ignore.
+
+    One example is that a counter was zero before its series first appeared.
+    """
 
     def correct_window(self, function: str, series: SeriesLike, window: Window) -> Window:
-        """Return the samples that a range function should use instead of ``window``."""
+        """Return the samples that a PromQL range function, such as ``rate``, should use for a series.
+
+        ``window`` holds the samples that were recorded in the range.
+        """
         ...
 
     def was_zero(self, series: SeriesLike, then_ns: int, now_ns: int) -> bool:
@@ -78,9 +84,10 @@ def evaluate(query: Query, storage: Storage, at_ns: int, settings: EvaluationSet
 
 
 class Evaluator:
-    """A reusable evaluator of one query, which caches the series that its selectors match."""
+    """A reusable evaluator of one PromQL query over recorded samples, which caches the series that its selectors match."""
 
     def __init__(self, query: Query, settings: EvaluationSettings = _DEFAULT_SETTINGS, view: LabelView = AS_STORED) -> None:
+        """Prepare to evaluate a PromQL query. ``view`` translates stored labels to those that the query sees."""
         self.query = query
         self.settings = settings
         self.view = view
@@ -91,11 +98,11 @@ class Evaluator:
         self._last: tuple[object, float | NoData] | None = None
 
     def at(self, storage: Storage, at_ns: int) -> Scalar | Vector:
-        """Return the query's result at one time. Raises EvaluationError."""
+        """Evaluate the PromQL query over the stored samples at the time ``at_ns``. Raises EvaluationError."""
         return self._evaluate_with_nan_origin(storage, at_ns)[0]
 
     def part(self, node: Node, storage: Storage, at_ns: int, corrections: Corrections | None = None) -> list[Sample]:
-        """Evaluate a vector subexpression that uses the query's selectors. Raises EvaluationError."""
+        """Evaluate ``node``, a vector subexpression of the PromQL query, at the time ``at_ns``. Raises EvaluationError."""
         return _Evaluation(storage, self.settings, self.selections, self._presence_only, corrections).eval_vector(node, at_ns)
 
     def number(
@@ -108,7 +115,7 @@ class Evaluator:
         """
         if not self._cacheable or corrections is not None:
             return self._compute_number(storage, at_ns, skip_nan=skip_nan, corrections=corrections)
-        # Inputs such as the current leader rarely change between rounds, and equal inputs give the same result.
+        # Inputs such as the current leader rarely change between scrapes, and equal inputs give the same result.
         read = (skip_nan, [selection.newest(storage, at_ns, self.settings) for selection in self.selections.values()])
         if self._last is None or self._last[0] != read:
             self._last = (read, self._compute_number(storage, at_ns, skip_nan=skip_nan))
@@ -126,7 +133,7 @@ class Evaluator:
         return NoData(nan) if nan and not skip_nan and not isinstance(found, NoData) else found
 
     def exported_metrics(self, storage: Storage, at_ns: int) -> frozenset[Export]:
-        """Return the (metric, member) pairs of the query's metrics that are exported at one time."""
+        """Return a (metric, member) pair for each member that exports a metric which the query needs, at one time."""
         return self.inputs.exported_at(storage, at_ns, self.settings)
 
     def _evaluate_with_nan_origin(
@@ -140,12 +147,15 @@ class Evaluator:
 
 
 def _depends_on_time(node: Node) -> bool:
-    """Return whether a node's value depends on more than the newest value of each series."""
+    """Return whether a PromQL expression is a range or reads the time, and so depends on more than the newest values."""
     return kind_of(node) == "matrix" or (isinstance(node, Call) and node.function in {"time", "timestamp"})
 
 
 class _Evaluation:
-    """The state of one evaluation of a query. Its methods take a node and a time, which subqueries and offsets shift."""
+    """The state of one evaluation of a PromQL query.
+
+    Its methods take an expression node and a time, which subqueries and offsets shift.
+    """
 
     def __init__(
         self,
@@ -155,6 +165,11 @@ class _Evaluation:
         presence_only: frozenset[int],
         corrections: Corrections | None,
     ) -> None:
+        """Start one evaluation of a PromQL query over the stored samples.
+
+        ``selections`` caches the series that each selector matches. ``presence_only`` holds the ``id`` of each selector whose
+        values the query ignores, so that a NaN in it does not matter.
+        """
         self._corrections = corrections
         self._storage = storage
         self._settings = settings
@@ -166,7 +181,7 @@ class _Evaluation:
         self._next_step: dict[int, int] = {}  # by subquery: the step after its last range
 
     def _charge_samples(self, count: int) -> None:
-        """Deduct samples from the evaluation's budget. Raises EvaluationError when it is exhausted."""
+        """Count samples against the limit on how many a PromQL evaluation may read. Raises EvaluationError beyond it."""
         self._left -= count
         if self._left < 0:
             raise EvaluationError(
@@ -178,7 +193,7 @@ class _Evaluation:
         self.nan = self.nan or f"{format_labels(labels) if labels else 'a number'} is NaN{describe_origin(node)}"
 
     def number(self, node: Node, at_ns: int) -> float:
-        """Evaluate a scalar expression, and record it if the result is NaN."""
+        """Evaluate a scalar PromQL expression at a time, and remember the expression if it gives the first NaN."""
         value = self._dispatch_scalar(node, at_ns)
         if math.isnan(value):
             self._record_nan(node, ())
@@ -202,7 +217,7 @@ class _Evaluation:
                 raise AssertionError(f"not a scalar: {node}")
 
     def eval_vector(self, node: Node, at_ns: int) -> list[Sample]:
-        """Evaluate a vector expression, and record it if the result contains NaN."""
+        """Evaluate a vector PromQL expression at a time, and remember the series if it gives the first NaN."""
         samples = self._dispatch_vector(node, at_ns)
         if not self.nan and id(node) not in self._presence_only:
             for labels, value in samples:
@@ -234,7 +249,10 @@ class _Evaluation:
                 raise AssertionError(f"not a vector: {node}")
 
     def _drop_metric_names(self, node: Node, results: Iterable[tuple[Labels, float]], operation: str) -> list[Sample]:
-        """Remove the metric name from results. Raises EvaluationError if two series then collide, at any step."""
+        """Remove the metric name from a PromQL operation's results.
+
+        Raises EvaluationError if two series then have the same labels, even at different steps of a subquery.
+        """
         out = []
         for source, value in results:
             labels = drop_metric_name(source)
@@ -243,7 +261,10 @@ class _Evaluation:
         return out
 
     def _eval_selector(self, selector: Selector, at_ns: int) -> list[Sample]:
-        """Evaluate an instant selector. With corrections, counters created since its offset read as zero."""
+        """Evaluate a PromQL instant selector to the newest sample of each matching series.
+
+        With correction hooks, a counter that did not exist yet at the selector's ``offset`` reads as zero.
+        """
         samples = [Sample(labels, value) for labels, _, value in self._latest_samples(selector, at_ns)]
         if selector.offset_ns and self._corrections is not None and id(selector) not in self._presence_only:
             then, series = at_ns - selector.offset_ns, self._selections[selector].matching_series(self._storage)
@@ -326,7 +347,7 @@ class _Evaluation:
         return self._drop_metric_names(node, results, f"{name}()")
 
     def _reduce_windows(self, node: Call, windows: Iterable[Window], at_ns: int) -> list[tuple[Labels, float]]:
-        """Apply a range function to each series' window, and omit series with too few samples."""
+        """Apply a PromQL range function to each series' samples in the range, and omit series with too few samples."""
         name = node.function
         if name == "quantile_over_time":
             q = self.number(node.args[0], at_ns)
@@ -341,7 +362,7 @@ class _Evaluation:
         return [(labels, value) for labels, value in rates if value is not None]
 
     def _eval_range(self, function: str, node: Node, at_ns: int) -> list[Window]:
-        """Evaluate the range selector or subquery that ``function`` takes, to one window of samples per series."""
+        """Evaluate the range selector or subquery that a PromQL ``function`` takes, to each series' samples in the range."""
         if isinstance(node, Subquery):
             return self._eval_subquery(node, at_ns)
         assert isinstance(node, Selector), node
@@ -369,7 +390,7 @@ class _Evaluation:
         if first == start and not self._settings.closed:
             first += step
         for time in range(self._next_step.get(id(node), first), first, step):
-            self.eval_vector(node.body, time)  # in no range, but Prometheus reports errors here
+            self.eval_vector(node.body, time)  # unused, but Prometheus reports errors at this step
             self._charge_samples(1)
         self._next_step[id(node)] = end - (end + epoch) % step + step
         found: dict[Labels, Window] = {}

@@ -80,5 +80,6 @@ def _make_monotonic(buckets: Buckets) -> Buckets:
 
 
 def _nearly_equal(a: float, b: float) -> bool:
+    """Return whether two histogram bucket counts differ by no more than floating-point rounding."""
     scale = abs(a) + abs(b)
     return a == b or (math.isfinite(scale) and scale > 0 and abs(a - b) / scale < _ROUNDING_TOLERANCE)

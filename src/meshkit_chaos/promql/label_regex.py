@@ -12,14 +12,14 @@ class PatternError(ValueError):
 
 @dataclass(frozen=True, slots=True)
 class Pattern:
-    """A compiled pattern. ``.`` matches a newline too, as in Prometheus since version 3."""
+    """A compiled RE2 regular expression for PromQL. ``.`` matches a newline too, as in Prometheus since version 3."""
 
     text: str
     regex: Any = field(compare=False, repr=False)
 
     @classmethod
     def compile(cls, text: str) -> Pattern:
-        """Compile a pattern. Raises PatternError."""
+        """Compile an RE2 regular expression. Raises PatternError."""
         import re2  # noqa: PLC0415  # most queries have no pattern
 
         options = re2.Options()
@@ -31,6 +31,7 @@ class Pattern:
             raise PatternError(f"{reason} (the syntax is RE2, without lookaround and backreferences)") from None
 
     def matches(self, value: str) -> bool:
+        """Return whether the regular expression matches the whole value."""
         return self.regex.fullmatch(_encode(value)) is not None
 
     def groups(self, value: str) -> tuple[str, ...] | None:
@@ -39,7 +40,10 @@ class Pattern:
         return None if match is None else (value, *(group.decode(errors="replace") for group in match.groups(b"")))
 
     def expand(self, template: str, groups: tuple[str, ...]) -> str:
-        """Fill ``$1``, ``${1}``, ``$name``, ``${name}`` and ``$$``, as Go's regexp does; an unknown group is empty."""
+        """Fill a replacement template with the ``groups`` of a regex match, as Go's regexp does.
+
+        It replaces ``$1``, ``${1}``, ``$name``, ``${name}`` and ``$$``. An unknown group is empty.
+        """
         out, rest = "", template
         while "$" in rest:
             before, _, rest = rest.partition("$")
@@ -55,6 +59,7 @@ class Pattern:
         return out + rest
 
     def _group(self, name: str, groups: tuple[str, ...]) -> str:
+        """Return the text of the regex capture group with this name or number, or an empty string if there is none."""
         if name.isascii() and name.isdigit():
             return groups[int(name)] if len(name) < 6 and int(name) < len(groups) else ""
         number = self.regex.groupindex.get(_encode(name))
@@ -62,11 +67,15 @@ class Pattern:
 
 
 def _encode(text: str) -> bytes:
+    """Encode text as UTF-8 for RE2, replacing characters that cannot be encoded."""
     return text.encode(errors="replace")  # RE2 would raise an error for a lone surrogate
 
 
 def _reference(text: str) -> tuple[str, str]:
-    """Split ``1}x`` or ``name x`` after the ``$``; an empty name means that it is no reference."""
+    """Split the text after a ``$`` in a regex replacement template into a capture group's name and the rest.
+
+    The name may be in braces. An empty name means that the ``$`` refers to no group.
+    """
     braced = text.startswith("{")
     body = text[1:] if braced else text
     length = next((i for i, c in enumerate(body) if not (c == "_" or c.isalnum())), len(body))

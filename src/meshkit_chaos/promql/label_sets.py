@@ -10,10 +10,12 @@ from meshkit_chaos.promql.series import Labels
 
 
 def drop_metric_name(labels: Labels) -> Labels:
+    """Return a series' label set without its metric name (``__name__``)."""
     return tuple(pair for pair in labels if pair[0] != "__name__")
 
 
 def keep_labels(labels: Labels, names: Collection[str]) -> Labels:
+    """Return a series' label set with only the named labels."""
     return tuple(pair for pair in labels if pair[0] in names)
 
 

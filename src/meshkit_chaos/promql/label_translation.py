@@ -43,15 +43,18 @@ class LabelView:
     adds_job = False
 
     def shown(self, stored: Labels) -> Labels:
-        """Return the labels that the query sees. PromQL treats an empty value as absent."""
+        """Return the labels that a PromQL query sees for a series' ``stored`` labels: those whose value is not empty."""
         return tuple(pair for pair in stored if pair[1])
 
     def matchable_values(self, stored: Labels, name: str) -> tuple[str, ...]:
-        """Return every value by which a matcher on the label ``name`` can select the series."""
+        """Return every value by which a PromQL matcher on the label ``name`` can select the series with these labels."""
         return (label(stored, name),)
 
     def accepts(self, matcher: Matcher, stored: Labels) -> bool:
-        """Return whether a series passes a matcher. A negative matcher rejects a series by any of its values."""
+        """Return whether the series with the ``stored`` labels passes a PromQL label matcher.
+
+        A label may have several equivalent values. A positive matcher needs one of them to pass, and a negative matcher all.
+        """
         verdicts = map(matcher.matches, self.matchable_values(stored, matcher.name))
         return any(verdicts) if matcher.op in {"=", "=~"} else all(verdicts)
 
@@ -65,9 +68,13 @@ AS_STORED: Final = LabelView()
 
 
 class PrometheusView(LabelView):
-    """A view that shows one query the labels it would see in Prometheus, and ``member`` only if the query uses it."""
+    """A translation of recorded series labels to those that one PromQL query would see in a real Prometheus.
+
+    The ``member`` label that this tool adds is shown only if the query uses it.
+    """
 
     def __init__(self, query: Query, config: ScrapeConfig) -> None:
+        """Find the labels that a query uses, which decides how recorded labels are translated for it."""
         self._config = config
         self.adds_job = bool(config.jobs)
         nodes = tuple(walk(query.root))
@@ -82,7 +89,7 @@ class PrometheusView(LabelView):
         ]
 
     def shown(self, stored: Labels) -> Labels:
-        """Return the labels that the query would see in Prometheus."""
+        """Translate a series' ``stored`` labels to those that the query would see in a real Prometheus."""
         labels = dict(super().shown(stored))
         member = labels.get(MEMBER, "")
         if member in self._config.jobs and "instance" in labels:
@@ -108,7 +115,10 @@ class PrometheusView(LabelView):
             labels["instance"] = address
 
     def matchable_values(self, stored: Labels, name: str) -> tuple[str, ...]:
-        """Return every value by which a matcher on the label ``name`` can select the series, including aliases."""
+        """Return every value by which a PromQL matcher on the label ``name`` can select a series, including aliases.
+
+        For example, ``instance`` matches both a member's name and its address.
+        """
         shown, member = label(self.shown(stored), name), label(stored, MEMBER)
         aliases: tuple[str, ...] = ()
         if name == MEMBER == self._config.member_label:

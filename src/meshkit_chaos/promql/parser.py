@@ -111,9 +111,9 @@ def _translate_parser_error(message: str) -> PromQLError:
 
 
 def _explain_rejected_pattern(text: str) -> PromQLError:
-    """Return the error for a regular expression that the parser library rejected.
+    """Return the error for a regular expression that the PromQL parser library rejected.
 
-    The library's engine is not RE2, so the pattern is compiled as RE2 to get an accurate message.
+    The library's regex engine is not RE2, so the pattern is compiled as RE2 to get an accurate message.
     """
     try:
         Pattern.compile(text)
@@ -239,7 +239,7 @@ def _string_arguments(call: Call) -> list[str]:
 
 
 def _check_label_names(function: str, target: str, *sources: str) -> None:
-    """Raise PromQLError if a label that the function writes or reads has an invalid name."""
+    """Raise PromQLError if the label that a PromQL function writes (``target``), or one that it reads, has an invalid name."""
     for what, label in (("writes to", target), *(("reads", source) for source in sources)):
         if not _LABEL.fullmatch(label):
             raise PromQLError(f"{function}() {what} {label!r}, expected a label name")

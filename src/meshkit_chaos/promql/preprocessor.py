@@ -51,7 +51,10 @@ def preprocess(text: str) -> str:
 
 
 def _rewrite_token(kind: str | None, text: str) -> str:
-    """Turn a raw string into a quoted one, and a comment into a space. Raises UnsupportedPromQL for byte escapes."""
+    """Rewrite one PromQL token for the parser library: a raw string becomes a quoted one, and a comment a space.
+
+    Raises UnsupportedPromQL for byte escapes.
+    """
     if kind == "string" and _BYTE_ESCAPE.search(text):
         raise UnsupportedPromQL(f"the byte escape in {text}", "write the character itself, or \\u00e9")
     if kind == "raw":

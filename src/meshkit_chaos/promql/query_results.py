@@ -68,6 +68,7 @@ def to_single_number(value: Scalar | Vector, *, text: str = "") -> float | NoDat
 
 
 def _finite_or_no_data(number: float) -> float | NoData:
+    """Return a query's result if it is finite, or else ``NoData`` with the reason: NaN or an infinity."""
     if math.isnan(number):
         return NoData("the query returned NaN")
     if math.isinf(number):

@@ -21,7 +21,7 @@ _EXTRAPOLATION_THRESHOLD: Final = 1.1  # in mean spacings from the range's end
 
 
 def _extrapolated_change(window: Window, settings: EvaluationSettings, *, counter: bool) -> float | None:
-    """Return the change over a window, extrapolated as in Prometheus; None with fewer than two samples.
+    """Return a series' change over a time range, extrapolated as in Prometheus; None with fewer than two samples.
 
     With ``counter``, a decrease is treated as a counter reset.
     """
@@ -85,7 +85,10 @@ def _deriv(window: Window, _: EvaluationSettings) -> float | None:
 
 
 def predict_linear(window: Window, at_ns: int, seconds: float) -> float | None:
-    """Return the value of the least-squares line ``seconds`` after the evaluation time."""
+    """Implement PromQL's ``predict_linear``: extrapolate a series to ``seconds`` after ``at_ns`` by least squares.
+
+    Returns None with fewer than two samples.
+    """
     if len(window.values) < 2:
         return None
     slope, intercept = _linear_regression(window, at_ns)

@@ -35,6 +35,7 @@ class RequiredMetrics:
     """
 
     def __init__(self, query: Query, view: LabelView = AS_STORED) -> None:
+        """Find the metrics that a PromQL query needs from each member, and which of them are counters."""
         needed = dict.fromkeys(_find_required_selectors(query.root))
         self._metrics = tuple(sorted({selector.metric for selector in needed if selector.metric}))
         self._exports = [ChangeCache(metric, partial(_find_exports, metric)) for metric in self._metrics]
@@ -43,7 +44,10 @@ class RequiredMetrics:
         self.counters = frozenset(name for name in self._metrics if name in rated or name.endswith(COUNTER_SUFFIXES))
 
     def exported_at(self, storage: Storage, at_ns: int, settings: EvaluationSettings) -> frozenset[Export]:
-        """Return the (metric, member) pairs that are exported at a time. Any series counts, because labels come and go."""
+        """Return a (metric, member) pair for each member that exports one of the query's required metrics at a time.
+
+        Any series of the metric counts, because labels come and go.
+        """
         found: set[Export] = set()
         for exports in self._exports:
             found |= exports.at(storage, at_ns, settings)
@@ -57,7 +61,10 @@ class RequiredMetrics:
         return frozenset(found)
 
     def are_continuous(self, storage: Storage, until_ns: int, settings: EvaluationSettings) -> bool:
-        """Return whether no series disappears before ``until_ns``. This quick check can save one in every round."""
+        """Return whether every series of the query's required metrics is present until ``until_ns``, without any NaN.
+
+        If so, the caller can skip the check for missing metrics after each scrape.
+        """
         all_series = (series for metric in self._metrics for series in storage.named(metric))
         return not self._nameless and all(
             series.times[-1] > until_ns - settings.lookback_ns and not any(map(math.isnan, series.values))
@@ -72,9 +79,10 @@ class RequiredMetrics:
         unavailable: Collection[str],
         restarted: Collection[str],
     ) -> str:
-        """Describe the expected (metric, member) pairs that are no longer exported; empty if none is missing.
+        """Return a message about the ``expected`` (metric, member) pairs that are no longer exported, or an empty string.
 
-        Members that a fault has made ``unavailable`` are exempt, and so are the counters of ``restarted`` members.
+        ``current`` holds the pairs that are exported now. Members that a fault has made ``unavailable`` are exempt, and so are
+        the counters of ``restarted`` members.
         """
         missing = sorted(
             (metric, member)
@@ -116,7 +124,10 @@ def _find_presence_only(node: Node) -> Iterator[Node]:
 
 
 def _find_required_selectors(node: Node) -> Iterator[Selector]:
-    """Yield the selectors whose missing series the query itself would not notice."""
+    """Yield the PromQL selectors for which a missing series would go unnoticed in the query's result.
+
+    Selectors that test presence themselves, as in ``absent(x)``, ``count(x)`` or after ``unless``, are left out.
+    """
     match node:
         case Selector():
             yield node

@@ -26,6 +26,7 @@ class ChangeCache(Generic[Value]):
     """
 
     def __init__(self, metric: str, read: Callable[[Storage, int, EvaluationSettings], Value]) -> None:
+        """Create an empty cache for the function ``read``, whose result depends on the newest values of ``metric``."""
         self._metric, self._read = metric, read
         self._series: Sequence[SeriesLike] | None = None
         self._settings: EvaluationSettings | None = None
@@ -33,7 +34,10 @@ class ChangeCache(Generic[Value]):
         self._last: tuple[int, Value] | None = None
 
     def at(self, storage: Storage, at_ns: int, settings: EvaluationSettings) -> Value:
-        """Return the result of ``read`` at a time, from the cache if no series has changed since the last call."""
+        """Return the cached function's result for the stored metrics at the time ``at_ns``.
+
+        The function is called again only if a series of its metric changes between the time of the last call and ``at_ns``.
+        """
         series = storage.named(self._metric)
         if series is not self._series or settings is not self._settings:
             finished = isinstance(series, tuple) and all(isinstance(one, Series) for one in series)

@@ -12,16 +12,21 @@ from meshkit_chaos.promql.syntax_tree import Aggregation, Binary, Call, Node, Se
 
 
 class ResultOrigins:
-    """The source series of each result of an expression, across all steps at which the expression is evaluated.
+    """A record of which input series produced each result of a PromQL expression, to detect duplicate results.
 
-    Entries are keyed by node identity, because the same text elsewhere in the query has its own steps.
+    It spans all subquery steps at which the expression is evaluated. Entries are keyed by node identity, because the same text
+    elsewhere in the query has its own steps.
     """
 
     def __init__(self) -> None:
+        """Start with no recorded results."""
         self._known: dict[int, dict[Labels, Labels]] = {}
 
     def reject_collision(self, node: Node, result: Labels, source: Labels, operation: str) -> None:
-        """Raise EvaluationError if a different series has already produced ``result``, at this or an earlier step."""
+        """Record that the series ``source`` gave a PromQL expression's result the label set ``result``.
+
+        Raises EvaluationError if a different series has already produced those labels, at this or an earlier subquery step.
+        """
         before = self._known.setdefault(id(node), {}).setdefault(result, source)
         if before != source:
             raise EvaluationError(
@@ -32,7 +37,7 @@ class ResultOrigins:
 
 
 def describe_origin(node: Node) -> str:
-    """Return a message suffix that names the operation that produced a value; empty for a selector."""
+    """Return an error message suffix, such as ", from rate()", that names a PromQL operation; empty for a selector."""
     match node:
         case Selector():
             return ""

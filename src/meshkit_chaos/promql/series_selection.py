@@ -16,7 +16,7 @@ from meshkit_chaos.promql.syntax_tree import Selector
 
 
 class Selection:
-    """The series that a selector matches, cached by label set for storages that grow from round to round.
+    """The stored series that one PromQL selector matches, cached by label set because the storage grows with each scrape.
 
     If the storage returns the same tuple again, the whole result is reused. ``only`` is an additional filter. Label sets are
     returned as ``view`` shows them, and the stored labels remain available on each series.
@@ -25,6 +25,10 @@ class Selection:
     def __init__(
         self, selector: Selector, view: LabelView = AS_STORED, *, only: Callable[[Labels], bool] = lambda _: True
     ) -> None:
+        """Prepare to find the series that a PromQL selector matches.
+
+        ``view`` translates stored labels to those that the query sees, and ``only`` is an additional filter on stored labels.
+        """
         self._selector, self._view, self._only = selector, view, only
         self._known: dict[Labels, Labels | None] = {}
         self._last_candidates: Sequence[SeriesLike] = ()

@@ -25,6 +25,7 @@ class EvaluationSettings(Struct, frozen=True, kw_only=True):
     epoch_ns: int = 0
 
     def __post_init__(self) -> None:
+        """Raise ValueError if the lookback or subquery step is not positive, or ``range_boundaries`` is unknown."""
         if self.lookback_ns <= 0 or self.subquery_step_ns <= 0:
             raise ValueError(f"lookback and subquery step must be positive: {self.lookback_ns}, {self.subquery_step_ns}")
         if self.range_boundaries not in {"left-open", "closed"}:

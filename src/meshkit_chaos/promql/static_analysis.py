@@ -76,6 +76,7 @@ def describe_default_value(query: Query) -> str | None:
 
 
 def _reads_no_series(node: Node) -> bool:
+    """Return whether a PromQL expression contains no series selector, as in ``vector(0)``."""
     return not any(isinstance(inner, Selector) for inner in walk(node))
 
 

@@ -39,6 +39,7 @@ class Matcher:
         return self.pattern.matches(value) == (self.op == "=~")
 
     def __str__(self) -> str:
+        """Format the label matcher as PromQL, such as ``job="etcd"``."""
         return f'{self.name}{self.op}"{self.value}"'
 
 

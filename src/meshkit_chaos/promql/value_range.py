@@ -33,7 +33,7 @@ _SELECTING_RANGE_FUNCTIONS: Final = frozenset({"min_over_time", "max_over_time",
 
 
 class ValueRange(Struct, frozen=True):
-    """The values that a query can return: discrete ``points``, or an open or closed interval minus one ``hole``."""
+    """The values that a PromQL query can return: discrete ``points``, or an interval that may exclude one value (``hole``)."""
 
     low: float
     high: float
@@ -43,13 +43,18 @@ class ValueRange(Struct, frozen=True):
     hole: float | None = None
 
     def sample_values(self, edges: tuple[float, ...]) -> list[float]:
-        """Return values in the range that cover both sides of each of the ``edges`` that the range crosses."""
+        """Return enough values of this range to test whether a query can meet or violate a threshold.
+
+        They lie at and around the threshold's boundaries (``edges``) and the ends of the range. A discrete range gives all its
+        points.
+        """
         if self.points is not None:
             return sorted(self.points)
         near = [value for edge in (*edges, self.low, self.high) for value in _values_around(edge)]
         return [value for value in near if self._contains(value)]
 
     def _contains(self, value: float) -> bool:
+        """Return whether a number lies in this interval, and is neither infinite nor the excluded value."""
         if value == self.hole or math.isinf(value):
             return False
         above = value > self.low or (value == self.low and not self.open_low)
@@ -67,7 +72,10 @@ def explain_never_good(query: Query, band: Band) -> str | None:
 
 
 def _explain_unreachable_state(query: Query, band: Band, *, state: str, verb: str) -> str | None:
-    """Explain why the query can never reach ``state`` (good or bad) under the threshold; None if it can."""
+    """Explain why a query's value can never be ``state`` (good or bad) under the threshold ``band``; None if it can.
+
+    ``verb`` says what the objective then cannot do: "fail" or "hold".
+    """
     found = _infer_range(query.root)
     if found is None:
         return None
@@ -117,7 +125,7 @@ def _infer_call_range(node: Call) -> tuple[ValueRange, str] | None:
 
 
 def _negate_range(inferred: tuple[ValueRange, str] | None) -> tuple[ValueRange, str] | None:
-    """Return the range of an expression after unary minus, with the same explanation."""
+    """Return the possible values of ``-x``, given the possible values of a PromQL expression ``x`` and their explanation."""
     if inferred is None:
         return None
     values, why = inferred

@@ -26,7 +26,7 @@ def format_size(size: int) -> str:
 
 
 def summarise_binary(facts: BinaryFacts) -> str:
-    """Describe a verified binary in one line: class, toolchain, platforms, size, build id and SBOM."""
+    """Describe a verified binary in one line: its kind (such as native), toolchain, platforms, size, build id and SBOM."""
     parts = [facts.binary_class, facts.toolchain, *facts.platforms, format_size(facts.size)]
     parts += [f"build id {facts.build_id}"] if facts.build_id else []
     parts += [f"SBOM {facts.sbom}"] if facts.sbom else []

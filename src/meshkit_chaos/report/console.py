@@ -100,7 +100,10 @@ def format_verdict_table(
 
 
 def _format_suggested_scenario(invocation: InvocationVerdict, *, width: int) -> list[str]:
-    """Return the lines of the fault-free scenario that a hint suggests for an unsteady system, indented for pasting."""
+    """Return the console lines that suggest a scenario without faults, indented for pasting into a YAML file.
+
+    The suggestion comes from the hint of a run whose system was unhealthy before any fault. Without one, there are no lines.
+    """
     hints = (finding.hint for run in invocation.runs for finding in run.findings if finding.verdict == "invalid")
     snippet = next((hint.partition(FAULT_FREE_HINT)[2] for hint in hints if FAULT_FREE_HINT in hint), "")
     if not snippet:
@@ -110,7 +113,7 @@ def _format_suggested_scenario(invocation: InvocationVerdict, *, width: int) -> 
 
 
 def _format_headline(invocation: InvocationVerdict) -> str:
-    """Return the line with an invocation's overall verdict and its explanation."""
+    """Return the console line with the overall verdict of all scenarios and its explanation."""
     return f"{VERDICT_SYMBOLS[invocation.verdict]} {VERDICT_LABELS[invocation.verdict]}: {one_line(invocation.sentence)}"
 
 

@@ -68,9 +68,9 @@ _FAULT_FREE_PHASES: Final[dict[str, EventDescription]] = {
 
 
 def describe_targets(plan: Plan) -> dict[str, str]:
-    """Describe the role and links that each injection targets, by plan node id.
+    """Describe the target of each fault injection in a run's plan, by the id of its step (plan node).
 
-    Injections that target members only by name are omitted.
+    The description names the targeted role and network links. Injections that target members only by name are omitted.
     """
     return {node.id: target for node in plan.nodes if isinstance(node, InjectNode) and (target := _describe_target(node.step))}
 
@@ -114,7 +114,10 @@ def describe_fault(event: ev.FaultIntended, roles_by_node: Mapping[str, str]) ->
 
 
 def _describe_condition(calls: tuple[LeverCall, ...]) -> str:
-    """Return a suffix that names the custom action or the single process that a fault uses, or ""."""
+    """Return a suffix for a fault's description that names its custom action or the single process that it affects.
+
+    ``calls`` are the actions that inject the fault. The result is empty if neither applies.
+    """
     match next((call.condition for call in calls if isinstance(call, Impose)), None):
         case NamedLever(name=name):
             return f" with {name}"
@@ -126,9 +129,9 @@ def _describe_condition(calls: tuple[LeverCall, ...]) -> str:
 
 
 def describe_link_policy(calls: tuple[LeverCall, ...]) -> str:
-    """Return a network fault's parameters, such as " with delay 100ms, jitter 20ms".
+    """Return a network fault's parameters as a suffix, such as " with delay 100ms, jitter 20ms".
 
-    The result is empty for a plain cut, and for other faults.
+    ``calls`` are the actions that inject the fault. The result is empty if the fault only cuts links, and for other faults.
     """
     policy = next((call.policy for call in calls if isinstance(call, Shape)), None)
     default = LinkPolicy()
@@ -196,7 +199,7 @@ def _describe_teardown(event: ev.TeardownDone) -> EventDescription:
 
 
 def _describe_start(event: ev.RunStarted) -> EventDescription:
-    """Describe the start of a run: its scenario, seed, repeat number and injection offset."""
+    """Describe the start of a run: its scenario, seed, repeat number and the delay before its first fault."""
     repeat = f", repeat {event.repeat}" if event.repeat else ""
     plan = event.plan
     injection = f", injecting {moment}" if (moment := format_injection_offset(plan.moment.ns, plan.injection_window.ns)) else ""

@@ -51,7 +51,7 @@ def _decision_suite(decision: Decision, *, cluster: str) -> ET.Element:
 
 
 def _requirement_suite(requirement: str, items: list[Item], *, cluster: str) -> ET.Element:
-    """Build the JUnit suite for one gate requirement, with a test case for each of its items."""
+    """Build the JUnit suite for one requirement of the release gate policy, with a test case for each of its checks."""
     suite = ET.Element("testsuite", name=to_xml_text(f"gate {requirement or _POLICY}"))
     classname = qualify_classname(f"gate.{requirement or _POLICY}", cluster=cluster)
     for item in items:
@@ -67,7 +67,7 @@ def _requirement_suite(requirement: str, items: list[Item], *, cluster: str) -> 
 
 
 def _case_name(item: Item) -> str:
-    """Return the JUnit case name for a gate item: its scenario, or else its code."""
+    """Return the JUnit case name for one check of a release gate decision: its scenario, or else its result code."""
     return item_name(item) if item.scenario else item.code
 
 

@@ -63,7 +63,7 @@ def _escape_cell(text: str, width: int = _MAX_CELL_LENGTH) -> str:
 
 
 def _table_row(item: Item) -> str:
-    """Format a gate item as a row of the Markdown table."""
+    """Format one check of a release gate decision as a row of the Markdown table."""
     details = dict(item_details(item))
     shadow = " (shadow)" if item.mode == "shadow" else ""
     label = markdown_code(truncate(item_name(item), 80)) if item.scenario else _escape_cell(item_name(item))
@@ -79,7 +79,7 @@ def _table_row(item: Item) -> str:
 
 
 def _detail_lines(decision: Decision) -> Iterator[str]:
-    """Yield the Markdown bullets that follow the table: overrides, comparisons and notes."""
+    """Yield the Markdown bullets below the table of a release gate decision: overrides, regression tests and remarks."""
     for use in decision.overrides:
         word = f"rejected ({use.refusal})" if use.refusal else "used"
         identity = f"; {_escape_cell(use.identity)}" if use.identity else ""

@@ -22,7 +22,7 @@ _RESET: Final = "\x1b[0m"
 
 
 def decision_text(decision: Decision, *, colour: bool = False) -> str:
-    """Format a gate decision for a terminal: the result, then the blocking items, then the rest."""
+    """Format a release gate decision for a terminal: the result, then the checks that block it, then the other checks."""
     head = format_headline(decision)
     lines = [f"{_COLOUR[decision.open]}{head}{_RESET}" if colour else head]
     lines.append(f"  build      {describe_candidate(decision)}")
@@ -39,7 +39,7 @@ def decision_text(decision: Decision, *, colour: bool = False) -> str:
 
 
 def _item_lines(item: Item) -> Iterator[str]:
-    """Yield the terminal lines for one gate item: its result, followed by indented details."""
+    """Yield the terminal lines for one check of a release gate decision: its result, followed by indented details."""
     shadow = ", shadow" if item.mode == "shadow" else ""
     yield f"  {item_symbol(item)} {item_name(item)} ({item.code}{shadow}): {one_line(item.sentence)}"
     if item.code not in PASSING_CODES or item.notes:
@@ -50,7 +50,10 @@ def _item_lines(item: Item) -> Iterator[str]:
 
 
 def _split_after_commands(remedy: str, commands: Sequence[str]) -> list[str]:
-    """Start a new line after each command, so that the command can be copied up to the end of its line."""
+    """Split advice on how to open the release gate into lines, breaking after each shell command in it.
+
+    Each command can then be copied up to the end of its line.
+    """
     for command in map(one_line, commands):
         remedy = remedy.replace(f"{command}; ", f"{command}\n")
     return remedy.split("\n")

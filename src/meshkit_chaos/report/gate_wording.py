@@ -19,12 +19,12 @@ def format_headline(decision: Decision) -> str:
 
 
 def item_symbol(item: Item) -> str:
-    """Return ✓ for a good gate item, ✗ if there is evidence against it, and ? if evidence is missing."""
+    """Return the symbol for one check of a release gate decision: ✓ passed, ✗ failed, or ? if evidence is missing."""
     return SIGN["good"] if item.code in PASSING_CODES else SIGN["bad"] if item.code in FAILURE_CODES else SIGN["unknown"]
 
 
 def item_name(item: Item) -> str:
-    """Return what a gate item is about: its scenario, its requirement, or "the policy"."""
+    """Return what one check of a release gate decision is about: its scenario, its requirement, or "the policy"."""
     return one_line(item.scenario or (f"requirement {item.requirement}" if item.requirement else "the policy"))
 
 
@@ -40,12 +40,15 @@ def format_labels(subject: Mapping[str, str]) -> str:
 
 
 def format_sighting(sighting: Sighting) -> str:
-    """Format the time, build and verdict of a first bad or last good result."""
+    """Format the time, build and verdict of a past result, such as a scenario's first failure or last pass."""
     return f"{format_utc_minute(sighting.at)}, {format_build(sighting.subject)} ({sighting.verdict})"
 
 
 def item_details(item: Item) -> tuple[tuple[str, str], ...]:
-    """Return a gate item's details as label and text pairs: first bad, last good, remedy, notes and comparisons."""
+    """Return the details of one check of a release gate decision, as pairs of a label and a text.
+
+    They are the first failure, the last pass, how to open the gate, remarks, and regression tests.
+    """
     lines: list[tuple[str, str]] = []
     if item.first_bad is not None:
         lines.append(("since", format_sighting(item.first_bad)))
@@ -69,14 +72,17 @@ def format_comparison(result: Comparison) -> str:
 
 
 def describe_candidate(decision: Decision) -> str:
-    """Describe the build that a gate decision is about: its labels, its digests, and how results were matched to it."""
+    """Describe the build that a release gate decision is about: its labels, its digests, and how results were matched."""
     digests = ", ".join(f"{key} {value[:12]}" for key, value in decision.digests.items())
     stated = format_labels(decision.subject) + (f"; {one_line(digests)}" if digests else "")
     return f"{stated} (matched by {decision.match})"
 
 
 def sort_items(decision: Decision) -> list[Item]:
-    """Return a gate decision's items in reading order: failures, missing evidence, good items, and then shadow items."""
+    """Return the checks of a release gate decision in reading order.
+
+    Failures come first, then missing evidence, then passes, and last the report-only (shadow) checks.
+    """
     return sorted(decision.items, key=lambda item: (item.mode == "shadow", not item.blocks, item.code not in FAILURE_CODES))
 
 
@@ -91,5 +97,5 @@ def format_log_entry(entry: LogEntry) -> str:
 
 
 def format_log_head(decision: Decision) -> str:
-    """Return the head of the gate log that records a decision, or a note that no log was given."""
+    """Return the hash of the newest entry in the release gate's audit log, or a remark that no log was given."""
     return decision.log_head or "none, because no --log file was given"

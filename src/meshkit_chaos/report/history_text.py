@@ -37,12 +37,15 @@ def align_columns(rows: Sequence[Sequence[str]]) -> list[str]:
 
 
 def _sanitise(text: str) -> str:
-    """Return text as one line without control characters, because names in imported bundles are untrusted."""
+    """Return text as one line without control characters, because names in imported results are untrusted."""
     return escape_unprintable(text).replace("\n", " ").replace("\t", " ")
 
 
 def invocation_lines(invocations: Iterable[PastInvocation], *, simulated: Container[str] = ()) -> list[str]:
-    """Format stored invocations as a table, in the given order. ``simulated``: the ids of those to mark as simulated."""
+    """Format stored executions of ``meshkit-chaos run`` (invocations) as a table, in the given order.
+
+    ``simulated`` holds the ids of those to label as simulated.
+    """
     rows = [
         (
             format_utc_minute(one.at),
@@ -94,7 +97,7 @@ def run_lines(run: PastRun) -> list[str]:
 
 
 def mark_line(mark: Mapping[str, object]) -> str:
-    """Format a user's mark on a run (invalid, or valid again), with its reason and author."""
+    """Format a record that a user declared a stored run invalid, or valid again, with its reason and author."""
     return _sanitise(f"    {'counts again' if mark['counts'] else 'invalid'}: {mark['reason']} ({mark['by']})")
 
 

@@ -55,7 +55,10 @@ def _build_plots(record: Record, samples: tuple[MachineUsage, ...]) -> Iterator[
 def _build_points(
     record: Record, samples: tuple[MachineUsage, ...], resource: Resource, share: Callable[[MachineUsage], float]
 ) -> tuple[IndicatorPoint, ...]:
-    """Convert host samples to plot points in percent, marked bad while the resource was in short supply."""
+    """Convert samples of the host's load to plot points in percent, which are bad while ``resource`` was in short supply.
+
+    ``share`` extracts the fraction to plot from a sample.
+    """
     periods = [one for one in find_shortages(record) if one.resource == resource]
     return tuple(
         IndicatorPoint(

@@ -51,7 +51,10 @@ class ObjectiveRow(Struct, frozen=True, kw_only=True):
 
 
 class ScenarioRow(Struct, frozen=True, kw_only=True):
-    """One scenario in the HTML report's overview table, with its objectives and its injection offset chart."""
+    """One scenario in the HTML report's overview table, with its objectives.
+
+    ``moments`` is its chart of recovery time against injection time, if it has one.
+    """
 
     scenario: str
     title: str
@@ -93,7 +96,10 @@ class EventRow(Struct, frozen=True, kw_only=True):
 
 
 class RunView(Struct, frozen=True, kw_only=True):
-    """One run as the HTML report shows it, with all texts prepared. ``further``: the findings that need no attention."""
+    """One run as the HTML report shows it, with all texts prepared.
+
+    ``further`` holds the findings that need no attention, and ``course`` holds the run's charts.
+    """
 
     anchor: str
     scenario: str
@@ -117,7 +123,7 @@ class RunView(Struct, frozen=True, kw_only=True):
 
 
 def build_scenario_rows(report: InvocationReport) -> tuple[ScenarioRow, ...]:
-    """Build the HTML report's table row for every announced scenario, most urgent first."""
+    """Build the HTML report's table row for every scenario that was scheduled to run, most urgent first."""
     invocation = report.invocation
     ordered = sorted(invocation.scenarios, key=lambda repetition: (URGENCY[repetition.verdict], not repetition.flaky))
     return tuple(
@@ -253,7 +259,11 @@ def _build_finding_row(finding: Finding, *, record: Record, anchors: dict[int, s
 
 
 def _describe_measurement(measured: Measurement, *, started_at: int) -> tuple[str, ...]:
-    """Return phrases for a timed measurement: its interval, resolution, onset, flaps, overshoot and bad time."""
+    """Return phrases that describe a measured recovery time in the HTML report.
+
+    They give its interval and resolution, the first bad sample, how often the indicator turned bad again, its overshoot, and
+    the total bad time.
+    """
     facts = [f"{format_interval(measured)} (limit {format_limit(measured)})", f"resolution {format_span(measured.resolution)}"]
     if measured.onset is not None:
         after = measured.onset - started_at
@@ -270,7 +280,10 @@ def _describe_measurement(measured: Measurement, *, started_at: int) -> tuple[st
 
 
 def _describe_share(finding: Finding) -> tuple[str, ...]:
-    """Return phrases for a ``stay`` finding: the bad and allowed share, the longest outage, and the unknown time."""
+    """Return phrases for the result of an objective that limits the share of time in which an indicator may be bad.
+
+    They give the actual and the allowed share, the longest outage, and the time without data.
+    """
     share = finding.share
     if share is None:
         return ()
@@ -283,9 +296,10 @@ def _describe_share(finding: Finding) -> tuple[str, ...]:
 
 
 def _build_event_rows(run: RunReport, *, axis: TimeAxis) -> tuple[tuple[EventRow, ...], str]:
-    """Return the rows of a run's event list, and a note about the omitted events.
+    """Return the rows of a run's event list in the HTML report, and a sentence that counts the omitted events.
 
-    Flushed sample blocks, and events beyond ``MAX_EVENTS``, are only counted unless a finding cites them.
+    Routine events that record the writing of samples, and events beyond ``MAX_EVENTS``, are omitted unless a finding cites
+    them.
     """
     evidence = {seq for finding in run.verdict.findings for seq in finding.evidence}
     by_node = describe_targets(run.record.started.plan) if run.record.started else {}

@@ -37,10 +37,11 @@ _VIEWBOX_WIDTH: Final = 10_000  # the step line's own coordinates, stretched to 
 
 
 class PlotMark(Struct, frozen=True, kw_only=True):
-    """A measured objective to draw on an indicator's chart.
+    """The measured recovery of one objective, as it is drawn on an indicator's chart.
 
-    ``acted``: when the injection or revert started and was acknowledged. The indicator recovered within ``[lo, hi]``, and
-    ``hi`` is None if no recovery was seen. The deadline is ``limit_ns`` after ``acted``, so it is an interval too.
+    ``acted`` holds when the fault's injection or revert started and when it was acknowledged. The indicator recovered within
+    ``[lo, hi]``, and ``hi`` is None if no recovery was seen. The deadline is ``limit_ns`` after ``acted``, so it is an interval
+    too.
     """
 
     name: str
@@ -157,9 +158,9 @@ def _draw_fault_shade(axis: TimeAxis, window: tuple[int, int], *, top: float, bo
 
 
 def _draw_ribbon(axis: TimeAxis, period: StatePeriod, *, y: float) -> Markup:
-    """Draw one period of the state ribbon: thin for good, thick for bad and hatched for unknown.
+    """Draw one period of the SVG strip below a chart that shows whether the indicator was good, bad or unknown.
 
-    The shapes convey the state without relying on colour.
+    The strip is thin for good, thick for bad and hatched for unknown, so that it does not rely on colour.
     """
     x = axis.at(period.start)
     thickness = 2 if period.state == "good" else 8
@@ -190,7 +191,11 @@ def _steps_path(segment: Sequence[tuple[int, float]], *, axis: TimeAxis, scale: 
 
 
 def _draw_objective(axis: TimeAxis, mark: PlotMark, *, row: int, bottom: float) -> list[Markup]:
-    """Draw a measured objective: a line from the injection or revert, the recovery interval, the limit and a label."""
+    """Draw one objective's measured recovery on an indicator's SVG chart.
+
+    It consists of a line from the fault's injection or revert, the interval in which the indicator recovered, the deadline and
+    a label.
+    """
     y = row * _ROW_HEIGHT + 22
     start, acted, lo = (axis.at(t) for t in (*mark.acted, mark.lo))
     hi = 100.0 if mark.hi is None else axis.at(mark.hi)
@@ -213,7 +218,10 @@ def _draw_objective(axis: TimeAxis, mark: PlotMark, *, row: int, bottom: float) 
 
 
 def _deadline_range(mark: PlotMark) -> tuple[int, int]:
-    """Return the earliest and latest time at which an objective's limit expires."""
+    """Return the earliest and latest possible deadline for an objective's recovery, in nanoseconds.
+
+    The deadline is a range because the injection or revert from which it counts takes time.
+    """
     return mark.acted[0] + mark.limit_ns, mark.acted[1] + mark.limit_ns
 
 

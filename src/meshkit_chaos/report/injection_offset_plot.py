@@ -27,7 +27,10 @@ _MIN_MARK_HEIGHT: Final = 6  # pixels, so that short intervals stay visible
 
 
 def plot_injection_offsets(injections: Strikes) -> Markup | None:
-    """Draw each injection's recovery time against its offset as SVG. Return None if no time was measured."""
+    """Draw an SVG chart of each run's recovery time against the delay before its fault was injected.
+
+    Return None if no time was measured.
+    """
     measured = [injection for injection in injections.strikes if injection.lo is not None]
     if not measured:
         return None
@@ -68,7 +71,10 @@ def _draw_grid(axis: TimeAxis, scale: ValueAxis) -> Iterator[Markup]:
 
 
 def _draw_connectors(injections: list[Strike], *, axis: TimeAxis, scale: ValueAxis) -> Iterator[Markup]:
-    """Yield an SVG line from each injection's mark to the next, which makes a sawtooth pattern visible."""
+    """Yield the SVG lines that connect neighbouring points in the chart of recovery time against injection time.
+
+    The lines make a sawtooth pattern visible.
+    """
     for before, after in pairwise(injections):
         (x1, y1), (x2, y2) = ((axis.at(one.moment), scale.at(_midpoint(one) / 1e9)) for one in (before, after))
         yield svg.element("line", x1=svg.percent(x1), x2=svg.percent(x2), y1=round(y1, 1), y2=round(y2, 1), class_="drift")

@@ -80,7 +80,7 @@ def junit_xml(invocation: InvocationVerdict, *, durations: Mapping[str, float] |
 
 
 def _all_scenarios(invocation: InvocationVerdict) -> tuple[Repetition, ...]:
-    """Return the invocation's announced scenarios, plus any other scenario that has a run, so that no result is lost."""
+    """Return the results of all scheduled scenarios, plus any other scenario that has a run, so that no result is lost."""
     known = {repetition.scenario for repetition in invocation.scenarios}
     strays = {run.scenario: run for run in invocation.runs if run.scenario not in known}
     unannounced = tuple(
@@ -97,7 +97,10 @@ def _all_scenarios(invocation: InvocationVerdict) -> tuple[Repetition, ...]:
 
 
 def _invocation_cases(invocation: InvocationVerdict, root: ET.Element) -> tuple[_Case, ...]:
-    """Return a JUnit case for a problem that no scenario's suite shows: no results, a dirty environment, or no pass."""
+    """Return a JUnit case for an overall problem that no scenario's suite in ``root`` shows, if there is one.
+
+    The problem is that there are no results, that the environment was not restored, or that the overall verdict is not a pass.
+    """
     if not len(root):
         return (
             _Case(name="nothing was judged", verdict="inconclusive", headline=f"nothing was evaluated: {invocation.sentence}"),
@@ -120,7 +123,7 @@ def _classname(name: str, *, runs: tuple[Verdict, ...], invocation: InvocationVe
 
 
 def _invocation_suite(cases: tuple[_Case, ...], *, classname: str) -> ET.Element:
-    """Build the JUnit suite for the cases that concern the whole invocation."""
+    """Build the JUnit suite for the cases that concern the whole ``run`` command rather than one scenario."""
     suite = ET.Element("testsuite", name="invocation")
     for case in cases:
         suite.append(_case_element(case, classname=classname))
@@ -201,7 +204,10 @@ def _informational_lines(runs: Iterable[Verdict]) -> list[str]:
 
 
 def _finding_cases(repetition: Repetition, runs: tuple[Verdict, ...]) -> tuple[_Case, ...]:
-    """Return one JUnit case per objective or assumption across all repeats, including objectives without a finding."""
+    """Return one JUnit case for each objective and each validity check (assumption) of a scenario, across all its runs.
+
+    An objective that has no result in any run also gets a case.
+    """
     grouped: dict[str, list[tuple[Verdict, Finding]]] = {}
     for run in runs:
         for finding in run.findings:
@@ -218,9 +224,10 @@ def _finding_cases(repetition: Repetition, runs: tuple[Verdict, ...]) -> tuple[_
 
 
 def _finding_case(name: str, *, repetition: Repetition, findings: list[tuple[Verdict, Finding]]) -> _Case:
-    """Combine the findings of all repeats about one objective or assumption into one JUnit case.
+    """Combine the results of all runs for one objective or validity check (assumption) into one JUnit case.
 
-    The verdict comes from the scenario's repeat rules if they cover the finding, and is otherwise the worst of the repeats.
+    The verdict comes from the scenario's rules for repeated runs if they cover the finding, and is otherwise the worst of the
+    runs.
     """
     own = worst_verdict(finding.verdict for _, finding in findings)
     about, identity = findings[0][1].about, findings[0][1].id
@@ -243,7 +250,7 @@ def _format_tally(findings: list[tuple[Verdict, Finding]]) -> str:
 
 
 def _repeat_line(run: Verdict, finding: Finding) -> str:
-    """Format one repeat's finding as a line, with its measurement, hint and evidence."""
+    """Format the result of one objective or check in one run as a line, with its measurement, hint and evidence."""
     measured = f" [{format_interval(finding.measured)}, limit {format_limit(finding.measured)}]" if finding.measured else ""
     evidence = f" evidence: journal entries {', '.join(map(str, finding.evidence))}" if finding.evidence else ""
     hint = f" hint: {finding.hint}" if finding.hint else ""
@@ -251,7 +258,7 @@ def _repeat_line(run: Verdict, finding: Finding) -> str:
 
 
 def _missing_run_cases(repetition: Repetition, runs: tuple[Verdict, ...]) -> tuple[_Case, ...]:
-    """Return a JUnit error case if any announced run of the scenario has no result."""
+    """Return a JUnit error case if any scheduled run of the scenario has no result."""
     have = {run.run for run in runs}
     missing = [name for name in repetition.runs if name not in have]
     if not missing:

@@ -60,6 +60,7 @@ def format_timeline(plan: Plan) -> str:
 
 
 def _describe_blast_radius(plan: Plan) -> str:
+    """Describe how many members a run's faults may affect at the same time, or state that it injects no faults."""
     if plan.quiet:
         return "no faults are injected"
     return f"blast radius {format_count(plan.blast_radius, 'member')} at a time"
@@ -83,6 +84,7 @@ def _earliest_start_times(plan: Plan) -> dict[str, int]:
 
 
 def _format_offset(ns: int) -> str:
+    """Format a time in nanoseconds after the first step of a plan, such as ``+5s``."""
     return f"+{Duration(ns)}"
 
 
@@ -112,6 +114,7 @@ def _describe_node(node: Node, plan: Plan) -> str:
 
 
 def _format_parameter(value: ParameterValue) -> str:
+    """Format a fault parameter's value, without trailing zeros for a float."""
     return f"{value:g}" if isinstance(value, float) else str(value)
 
 
@@ -122,4 +125,5 @@ def _describe_rollback_indicators(plan: Plan) -> str:
 
 
 def _describe_objective(objective: Objective) -> str:
+    """Describe an objective in one line of a plan: its id, what it requires, and whether it is only informational."""
     return f"{objective.id}: {objective.type.describe(objective)}{' (informational)' if objective.informational else ''}"

@@ -85,7 +85,10 @@ def _is_visible(points: Sequence[PointLike], *, index: int, axis: TimeAxis) -> b
 
 
 def _column_key(point: PointLike, axis: TimeAxis) -> tuple[int, bool, bool]:
-    """Return the key that groups points for downsampling: the pixel column, whether on the axis, and whether finite."""
+    """Return the key that groups a chart's points for downsampling.
+
+    It consists of the point's pixel column, whether the point lies within the axis, and whether its value is finite.
+    """
     return int(axis.at(point.tick) * MAX_COLUMNS / 100), axis.contains(point.tick), _has_finite_value(point)
 
 

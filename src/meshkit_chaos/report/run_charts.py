@@ -86,7 +86,7 @@ def draw_run_charts(run: RunReport, *, axis: TimeAxis) -> RunCharts:
 
 
 def _build_marks(run: RunReport, indicator: str = "") -> tuple[PlotMark, ...]:
-    """Return a chart mark for each of a run's timed findings, optionally only for one indicator."""
+    """Return the measured recoveries of a run's objectives to draw on its charts, optionally only for one indicator."""
     return tuple(
         _build_mark(finding, finding.measured, trigger=find_trigger_times(run.record, finding))
         for finding in run.verdict.findings
@@ -124,9 +124,9 @@ def _close_up_axis(axis: TimeAxis, mark: PlotMark) -> TimeAxis | None:
 
 
 def find_trigger_times(record: Record, finding: Finding) -> tuple[int, int]:
-    """Return when the injection or revert that a finding is measured from started and was acknowledged.
+    """Return when the fault injection or revert from which an objective's time counts started and was acknowledged.
 
-    If there is none, both times are the start of the measurement window.
+    ``finding`` is the objective's result. If there is no such action, both times are the start of the measured period.
     """
     objectives = record.started.plan.scenario.objectives if record.started else ()
     acts = next((find_origins(record, objective, objectives) for objective in objectives if objective.id == finding.id), ())
@@ -139,7 +139,11 @@ def find_trigger_times(record: Record, finding: Finding) -> tuple[int, int]:
 
 
 def _build_mark(finding: Finding, measured: Measurement, *, trigger: tuple[int, int]) -> PlotMark:
-    """Convert a finding's measurement to a chart mark in run time, starting no earlier than the injection or revert."""
+    """Convert an objective's measured recovery time to absolute times, for drawing it on an indicator's chart.
+
+    ``trigger`` holds when the fault's injection or revert started and was acknowledged. The recovery is never drawn before it
+    started.
+    """
     hi = None if measured.hi is None else trigger[0] + measured.hi
     lo, hi = measured.recovered if measured.recovered and hi is not None else (trigger[1] + measured.lo, hi)
     lo = max(lo, trigger[0])

@@ -71,12 +71,12 @@ def _apply_event(progress: Progress, event: ev.AnyEvent | ev.Unknown) -> Progres
 
 
 def _faults_without(progress: Progress, node: str) -> tuple[tuple[str, str], ...]:
-    """Return the active faults, except the one that this plan node injected."""
+    """Return a run's active faults, except the one that the plan's step with the id ``node`` injected."""
     return tuple(pair for pair in progress.faults if pair[0] != node)
 
 
 def _update_indicator(progress: Progress, event: ev.IndicatorChanged) -> Progress:
-    """Return the progress with an indicator's new state."""
+    """Return a run's live progress, updated with an indicator's new state (good, bad or unknown)."""
     others = tuple(one for one in progress.indicators if one[0] != event.indicator)
     return replace(progress, indicators=tuple(sorted((*others, (event.indicator, event.state)))))
 

@@ -80,7 +80,11 @@ def _draw_phase(span: PhaseSpan, *, axis: TimeAxis) -> Markup:
 
 
 def _draw_fault_lane(window: FaultWindow, *, axis: TimeAxis, y: float, role: str) -> list[Markup]:
-    """Draw a fault's lane: solid while it was active, hatched during injection and revert, and open if never reverted."""
+    """Draw one fault as a horizontal SVG bar in a run's timeline, with its name.
+
+    The bar is solid while the fault was active, hatched during its injection and revert, and open-ended if it was never
+    reverted.
+    """
     injected = window.injected if window.injected is not None else window.intended
     back = window.revert_intended if window.revert_intended is not None else window.reverted
     end = window.reverted if window.reverted is not None else axis.end
@@ -102,7 +106,7 @@ def _draw_fault_lane(window: FaultWindow, *, axis: TimeAxis, y: float, role: str
 
 
 def _draw_fault_segment(axis: TimeAxis, start: int, end: int, *, y: float, class_: str, title: str) -> Markup:
-    """Draw one segment of a fault's lane as an SVG rectangle, with its times in a tooltip."""
+    """Draw one part of a fault's bar in a run's timeline as an SVG rectangle, with its times in a tooltip."""
     x = axis.at(start)
     tip = f"{title} from {format_offset(start, axis.zero)} to {format_offset(end, axis.zero)}"
     return svg.rect(x, axis.at(end) - x, y=y + 19, height=12, class_=class_, title=tip)

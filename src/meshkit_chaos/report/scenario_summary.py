@@ -12,7 +12,10 @@ from meshkit_chaos.report.wording import URGENCY, explain_run_verdict, find_run_
 
 
 class KeyMeasurement(Struct, frozen=True):
-    """The measurement that represents a scenario, with its finding and run. ``of`` is the number of candidates."""
+    """The one measured recovery time that a summary table shows for a scenario, with its finding and run.
+
+    ``of`` is the number of measurements from which it was chosen.
+    """
 
     finding: Finding
     measured: Measurement
@@ -30,7 +33,11 @@ def find_key_measurement(repetition: Repetition, runs: Iterable[Verdict]) -> Key
         return None
 
     def rank(item: tuple[Verdict, Finding, Measurement]) -> tuple[bool, int, float]:
-        """Return the sort key of a finding: one with the scenario's verdict first, then by urgency, then by limit usage."""
+        """Return the sort key for choosing the measurement that best explains a scenario's verdict.
+
+        A finding with the scenario's verdict comes first, then the most urgent, then the one that uses the largest share of its
+        limit.
+        """
         _, finding, _ = item
         return finding.verdict != repetition.verdict, URGENCY[finding.verdict], -limit_usage(finding)
 
@@ -39,9 +46,10 @@ def find_key_measurement(repetition: Repetition, runs: Iterable[Verdict]) -> Key
 
 
 def explain_scenario_verdict(repetition: Repetition, runs: Sequence[Verdict]) -> str:
-    """Return why a scenario has its verdict: the reason of its only run, or the summary of its repeats.
+    """Return why a scenario has its verdict: the reason of its only run, or the summary of its repeated runs.
 
-    If injections were spread over a window, their coverage is appended, because a pass proves nothing about other offsets.
+    If the runs varied the injection time, the text adds which times they covered, because a pass proves nothing about other
+    times.
     """
     only = runs[0] if len(runs) == len(repetition.runs) == 1 else None
     why = explain_run_verdict(only) if only and only.verdict == repetition.verdict else repetition.sentence

@@ -55,7 +55,10 @@ def format_test_results(report: ScenarioTestReport) -> str:
 
 
 def _describe_sweep(sweep: OffsetSweep) -> Iterator[str]:
-    """Yield the summary of a sweep over injection offsets, and how many runs would detect its failure."""
+    """Yield the summary of a scenario test that was repeated at evenly spaced injection times (a sweep).
+
+    If some of them fail, also yield how many real runs would be needed to detect that failure.
+    """
     yield sweep.describe()
     if (runs := sweep.runs_to_find_failure()) is not None:
         yield f"with `spread: {sweep.cycle}`, {format_count(runs, 'run')} would detect this with a probability of 95 %"
@@ -105,7 +108,10 @@ def _result_to_json(result: ScenarioTestResult) -> dict[str, Any]:
 
 
 def _sweep_to_json(sweep: OffsetSweep) -> dict[str, Any]:
-    """Convert a sweep over injection offsets to JSON values: the failing share, and each offset (ns) and verdict."""
+    """Convert the results of a scenario test that was repeated at evenly spaced injection times to JSON values.
+
+    They include the share of times that fail, and each time (ns) with its verdict.
+    """
     return {
         "cycle": sweep.cycle.ns,
         "failing": sweep.share("fail"),

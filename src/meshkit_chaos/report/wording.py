@@ -69,7 +69,10 @@ def describe_environment_state(state: EnvironmentName, runs: Sequence[Verdict]) 
 
 
 def was_torn_down(runs: Sequence[Verdict]) -> bool:
-    """Return whether environments were left dirty but all have since been torn down, so nothing needs recovering."""
+    """Return whether runs failed to restore their environments, but all of those have since been torn down.
+
+    Nothing needs recovering in that case.
+    """
     dirty = [run for run in runs if run.environment == "dirty"]
     return bool(dirty) and all(any(finding.hint == TORN_DOWN_HINT for finding in run.findings) for run in dirty)
 
@@ -130,7 +133,7 @@ def counting_findings(verdict: Verdict) -> tuple[Finding, ...]:
 
 
 def _deciding_findings(verdict: Verdict) -> list[Finding]:
-    """Return the findings that determined a run's verdict, the most informative first."""
+    """Return the findings (results of objectives and checks) that determined a run's verdict, most informative first."""
     found = [finding for finding in counting_findings(verdict) if finding.verdict == verdict.verdict]
     if verdict.verdict == "inconclusive" and verdict.outcome in ("aborted", "crashed"):
         return sorted(found, key=lambda finding: finding.about != "outcome")

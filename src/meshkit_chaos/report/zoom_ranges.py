@@ -25,7 +25,11 @@ class ZoomRange(Struct, frozen=True, kw_only=True):
 
 
 def find_zoom_ranges(windows: Sequence[FaultWindow], marks: Sequence[PlotMark], *, axis: TimeAxis) -> tuple[ZoomRange, ...]:
-    """Return zoom ranges within the axis for the first few faults and recoveries, and ±5 s around the first injection."""
+    """Return the time ranges that the zoom buttons of a run's charts offer, clamped to the axis.
+
+    They cover the first few periods with an active fault (``windows``), the first few measured recoveries (``marks``), and ±5 s
+    around the first injection.
+    """
     faults = [(one.intended, axis.end if one.reverted is None else one.reverted) for one in windows]
     named = [
         ("fault" if len(faults) == 1 else f"fault {number}", *span) for number, span in enumerate(faults[:_MAX_RANGES], start=1)

@@ -16,11 +16,14 @@ from meshkit_chaos.faults.effect_evidence import InjectionProof
 _LIFT_TIMEOUT_S: Final = 2.0
 """The timeout for lifting a fault from a paused member, which may never answer. Waiting would prolong the pause."""
 _SHARE_OF_LIMIT: Final = 0.9
-"""The share of the caller's time limit after which a call that may be deferred is abandoned."""
+"""The share of the caller's time limit after which a lever call that another fault may block is deferred."""
 
 
 class ActiveInjections:
-    """Tracks each injection from its intent to the start of its revert, by plan node."""
+    """Tracks the fault injections that are currently active in a run, and the evidence that each took effect.
+
+    An injection is active from its recorded intent to the start of its revert, and is identified by its node in the run's plan.
+    """
 
     def __init__(self, environment: Environment) -> None:
         self._environment = environment
@@ -33,7 +36,7 @@ class ActiveInjections:
 
     @contextlib.contextmanager
     def changing(self, members: Collection[str]) -> Iterator[None]:
-        """Mark members as being changed by levers, so that observations that overlap this block ignore them."""
+        """Mark members as being injected or reverted during the block, so that overlapping observations ignore them."""
         self._changing.update(members)
         try:
             yield
@@ -43,20 +46,25 @@ class ActiveInjections:
             self._changed_at |= dict.fromkeys(members, self.revision)
 
     def observe(self, states: States, *, revision: int, now: int) -> None:
-        """Add member states, observed starting at ``revision``, to the evidence of every active injection."""
+        """Add observed member states to the evidence of whether each active injection took effect.
+
+        ``revision`` is the value of this object's change counter when the observation began. Members that a fault action
+        changed since then are ignored.
+        """
         changing = {*self._changing, *(member for member, at in self._changed_at.items() if at > revision)}
         for proof in self.proofs.values():
             others = [other for other in self.proofs.values() if other is not proof]
             proof.observe(states, now=now, others=others, changing=changing)
 
     def faults_on(self, member: str) -> list[Fault]:
-        """Return the active faults on a member, except momentary ones."""
+        """Return the active faults on a member, except momentary ones, which have no lasting effect."""
         return [proof.fault for proof in self.proofs.values() if member in proof.members and not proof.fault.momentary]
 
     def take_revert_calls(self, fault: Fault, members: Collection[str], undo: tuple[LeverCall, ...]) -> tuple[LeverCall, ...]:
-        """Return the calls for a revert: its own, followed by those that were deferred on its members.
+        """Return the actions (lever calls) that revert a fault: ``undo``, then those that were deferred on its members.
 
-        A member that another fault has stopped is started by that fault's revert, not earlier.
+        The deferred calls are removed from the queue. A member that another fault has stopped is started by that fault's
+        revert, not earlier.
         """
         deferred = [call for call in self._deferred if call.member in members]
         self._deferred = {call: None for call in self._deferred if call not in deferred}
@@ -66,7 +74,7 @@ class ActiveInjections:
         return tuple(call for call in calls if not (isinstance(call, Start) and self._is_stopped(call.member)))
 
     async def pull(self, call: LeverCall, *, within_s: float) -> None:
-        """Run a lever call. If another fault on the member makes it fail, defer it to that fault's revert.
+        """Run an action (lever call) on a member. If another active fault makes it fail, defer it to that fault's revert.
 
         For example, a member may be unable to start on a full disk, and a paused member cannot undo anything.
         """
@@ -85,7 +93,7 @@ class ActiveInjections:
             self._deferred[call] = None
 
     def _may_be_blocked(self, call: LeverCall) -> bool:
-        """Return whether another active fault on the member may make this start, join or lift call fail."""
+        """Return whether this call starts or rejoins a member, or lifts a fault, and another active fault may block it."""
         return isinstance(call, Start | Join | Lift) and any(fault.excuses for fault in self.faults_on(call.member))
 
     def _is_stopped(self, member: str) -> bool:

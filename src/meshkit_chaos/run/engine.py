@@ -95,7 +95,7 @@ class Engine:
         self._outcome: ev.Outcome | None = None
 
     async def run(self) -> ev.Outcome:
-        """Drive the state machine until the run ends, and return its outcome."""
+        """Execute the run by driving its state machine until the end, and return the run's outcome."""
         self._notify(do.Begin())
         try:
             if not self._state.deploys:
@@ -117,9 +117,10 @@ class Engine:
         return self._outcome is not None
 
     def emit(self, event: ev.AnyEvent, *, sync: bool = False) -> None:
-        """Append an event to the journal and pass it to the state machine, unless the run has finished.
+        """Append an event to the run's journal and pass it to the state machine, unless the run has finished.
 
-        An intent that cannot be recorded raises JournalUnwritable. Any other event still reaches the state machine.
+        An intent, which announces a fault or deployment in advance, raises JournalUnwritable if it cannot be recorded. Any
+        other event still reaches the state machine.
         """
         if self.finished and isinstance(event, _WRITE_AHEAD_EVENTS):
             raise JournalUnwritable("the run has finished, so no action can be added to its journal")
@@ -150,7 +151,7 @@ class Engine:
             return self._clock.monotonic_ns()
 
     def _on_journal_error(self, error: JournalUnwritable) -> None:
-        """Release the journal's reserved space, and report the first failed write to the state machine."""
+        """Handle the first failed journal write: release the reserved disk space, and notify the state machine."""
         if not self._journal_error:
             self._journal_error = f"{error.message} ({error.hint})"
             self._journal.release_reserve()
@@ -199,7 +200,7 @@ class Engine:
                 self._start_cleanup(self._finish(command.outcome))
 
     def _start_action(self, work: Coroutine[Any, Any, None]) -> None:
-        """Start a task that is cancelled if the run aborts."""
+        """Start a background task that is cancelled if the run aborts, such as an injection or a check."""
         self._start_task(work, self._action_tasks)
 
     def _start_cleanup(self, work: Coroutine[Any, Any, None]) -> None:
@@ -226,9 +227,10 @@ class Engine:
             self._notify(do.EngineFailed(reason))
 
     def _cancel_actions(self) -> set[asyncio.Task[None]]:
-        """Cancel all action tasks and return them.
+        """Cancel the background tasks that an abort must stop, such as injections, and return them.
 
-        This must happen in the same loop iteration that records the abort, or a ready task could still write its intent.
+        This must happen in the same loop iteration that records the abort, or a ready task could still record its intent to
+        inject.
         """
         stopping = set(self._action_tasks)
         for task in stopping:
@@ -236,7 +238,7 @@ class Engine:
         return stopping
 
     async def _await_cancelled(self, tasks: set[asyncio.Task[None]]) -> None:
-        """Wait until the cancelled tasks have ended, so that no intent can follow, and notify the state machine.
+        """Wait until the cancelled tasks have ended, so that no further injection can begin, and notify the state machine.
 
         The watchdog handles a task that never ends.
         """
@@ -245,6 +247,7 @@ class Engine:
         self._notify(do.ActingStopped())
 
     def _set_timer(self, command: do.SetTimer) -> None:
+        """Schedule a ``TimerFired`` input for the state machine at the monotonic time that the command gives."""
         delay = max(0, command.at - self._clock.monotonic_ns()) / 1e9
         loop = asyncio.get_running_loop()
         self._timers.append(loop.call_later(delay, self._notify, do.TimerFired(command.name)))
@@ -273,7 +276,7 @@ class Engine:
         )
 
     def _build_live_indicators(self, sampler: RunSampler) -> LiveIndicators:
-        """Build the live view of the scenario's indicators on top of a sampler."""
+        """Build the object that evaluates the scenario's indicators (SLIs) during the run, from a sampler's data."""
         return LiveIndicators(
             self._plan.scenario,
             sampler.recorder,
@@ -293,14 +296,17 @@ class Engine:
     def _held(self) -> frozenset[str]:
         """Return the members that an active fault has stopped or may crash.
 
-        This includes intents that the state machine has not yet received, because their levers may already have acted.
+        This includes the targets of injections that the state machine has not yet been notified of, because their actions may
+        already have run.
         """
         return expected_unavailable(self._state).union(*self._pending_intents.values())
 
     def _on_indicator_changed(self, reading: IndicatorReading) -> None:
+        """Record in the journal that an indicator has become good, bad or unknown."""
         self._append(ev.IndicatorChanged(indicator=reading.indicator, state=reading.state, detail=reading.detail))
 
     def _on_guard_tripped(self, indicator: str, detail: str) -> None:
+        """Record that a guard rail (abort condition) has tripped, so that the state machine aborts the run."""
         self.emit(ev.GuardTripped(indicator=indicator, detail=detail))
 
     async def _check_prerequisites(self) -> None:
@@ -316,7 +322,7 @@ class Engine:
 
     @property
     def _patience(self) -> Duration:
-        """How long to wait for a slow external metrics server."""
+        """The extra time to wait for samples from a slow external metrics server, or zero if the run uses none."""
         metrics = self._plan.environment.metrics
         return metrics.external.slow_response_allowance if metrics is not None and metrics.external is not None else NO_LAG
 
@@ -332,7 +338,7 @@ class Engine:
         self.emit(ev.FingerprintTaken(when="before", members=self._before), sync=True)
 
     async def _await_condition(self, node_id: str) -> None:
-        """Wait for the indicator condition of an ``until`` node, and record whether it was met."""
+        """Wait until the indicator of an ``until`` step reaches the required state, and record whether it did in time."""
         node = next(node for node in self._plan.nodes if node.id == node_id)
         assert isinstance(node, UntilNode)
         met, detail = await self._collector.live_indicators.until(
@@ -376,7 +382,7 @@ class Engine:
         self._notify(do.FinalStateObserved())
 
     async def _compare_with_fingerprint(self) -> tuple[dict[str, MemberState] | None, tuple[str, ...]]:
-        """Return the current member states, and how they differ from the fingerprint before the faults.
+        """Return the current member states, and how they differ from the snapshot (fingerprint) taken before the faults.
 
         In a persistent environment, targeted members must also be ready. In one that is torn down, the objectives cover that.
         """

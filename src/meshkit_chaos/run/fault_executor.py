@@ -65,9 +65,9 @@ class EventWriter(Protocol):
 
 
 class FaultExecutor:
-    """Injects, adjusts and reverts the faults of one plan in one environment.
+    """Injects, adjusts and reverts the faults of one run's plan in one environment.
 
-    ``emit`` records an event in the journal. ``notify`` sends an input to the state machine without recording it.
+    ``emit`` records an event in the journal. ``notify`` sends an input to the run's state machine without recording it.
     """
 
     def __init__(
@@ -114,9 +114,10 @@ class FaultExecutor:
         await self._await_effect(node.id, node.id)
 
     async def _await_effect(self, node: str, injection_id: str) -> None:
-        """Wait for an injection to take effect, and report the result for ``node`` to the state machine.
+        """Wait until an injected fault is observed to take effect, and report the result to the state machine.
 
-        From then on, the effect must last until the revert.
+        ``node`` is the plan node that waits for the result: the injection itself, or a later change of its intensity. From then
+        on, the effect must last until the revert.
         """
         proof = self._injections[injection_id].proof
         within = self._plan.environment.lever_timeout.ns if self._is_remote else _EFFECT_TIMEOUT_NS
@@ -140,7 +141,10 @@ class FaultExecutor:
         self._notify(do.InjectionResult(node, ""))
 
     async def adjust(self, node_id: str) -> None:
-        """Apply one ramp step to an active fault, and check that the fault still takes effect. Never raises."""
+        """Change the intensity of an active fault by one step of its ramp, and check that it still takes effect.
+
+        Never raises.
+        """
         node = next(node for node in self._plan.nodes if node.id == node_id)
         assert isinstance(node, AdjustNode)
         proof = self._injections[node.injection].proof
@@ -162,7 +166,7 @@ class FaultExecutor:
         await self._await_effect(node.id, node.injection)
 
     async def _pull_levers(self, calls: tuple[LeverCall, ...], limit: Duration, *, lasting: Duration) -> None:
-        """Run the lever calls within ``limit``, as one batch if the environment supports that.
+        """Run the actions (lever calls) that inject a fault within ``limit``, as one batch if the environment supports that.
 
         ``lasting`` is how long the fault will be held.
         """
@@ -175,7 +179,7 @@ class FaultExecutor:
                 await self._pull_lever(call, until=until)
 
     async def _pull_lever(self, call: LeverCall, *, until: int) -> None:
-        """Run one lever call that must finish by the monotonic time ``until``."""
+        """Run one action (lever call) on a member. It must finish by the monotonic time ``until``."""
         await self._active.pull(call, within_s=(until - self._clock.monotonic_ns()) / 1e9)
 
     def _find_already_down(self, states: dict[str, MemberState], command: do.Inject) -> frozenset[str]:
@@ -186,9 +190,10 @@ class FaultExecutor:
     async def _resolve_target(
         self, node: InjectNode, command: do.Inject, *, down: frozenset[str]
     ) -> tuple[tuple[str, ...], dict[str, frozenset[str]]]:
-        """Choose the members to inject into, and return them with the current holders of the relevant roles.
+        """Choose the members to inject a fault into, and return them with the members that hold each relevant role.
 
-        A role without a holder is queried again for a while, because it may be moving to another member.
+        ``down`` holds the members that are already out of service. A role without a holder, such as leader, is queried again
+        for a while, because it may be moving to another member.
         """
         target = node.step.target
         if target.same and node.step.id in self._first_targets:
@@ -227,7 +232,7 @@ class FaultExecutor:
         return members, roles
 
     async def _describe_role_checks(self, missing: list[str]) -> str:
-        """Describe how the first member responds to the checks of roles that have no holder.
+        """Describe how the first member responds to the checks for the ``missing`` roles, which no member holds.
 
         Without this, a check that expects the wrong value looks the same as a missing leader.
         """
@@ -242,9 +247,11 @@ class FaultExecutor:
     def _check_target_size(
         self, node: InjectNode, count: int, available: int, *, newly_affected: int, free: int, down: frozenset[str]
     ) -> None:
-        """Raise EnvironmentProblem if the resolved target has too few members or exceeds the blast radius.
+        """Raise EnvironmentProblem if a fault's target matches too few members or exceeds the blast radius.
 
-        ``newly_affected`` is the number of chosen members that were in service until now.
+        ``count`` members are required, and ``available`` ones match. ``newly_affected`` is the number of chosen members that
+        were in service until now. ``free`` is how many more the blast radius allows, before those that are already ``down`` are
+        subtracted.
         """
         if count < 1 or count > available:
             raise EnvironmentProblem(f"the target needs {count} members, but only {available} match {describe_target(node)}")
@@ -258,7 +265,10 @@ class FaultExecutor:
     def _record_intent(
         self, node: InjectNode, members: tuple[str, ...], before: dict[str, MemberState], roles: Mapping[str, frozenset[str]]
     ) -> _Injection:
-        """Build the lever calls that inject and undo a fault, and write them to the journal before acting."""
+        """Build the actions (lever calls) that inject and undo a fault, and write them to the journal before acting.
+
+        ``before`` holds the member states before the injection. Return the object that tracks the injection.
+        """
         fault = CATALOGUE[node.step.fault].given(node.step.parameters)
         aim = Aim(
             node=node.id,
@@ -301,11 +311,18 @@ class FaultExecutor:
 
     @property
     def revision(self) -> int:
-        """A counter of completed lever operations. Read it before an observation, and pass it to ``add_observation``."""
+        """A counter that grows whenever an injection, adjustment or revert finishes acting.
+
+        Read it before observing the members and pass it to ``add_observation``, which then ignores members that changed
+        meanwhile.
+        """
         return self._active.revision
 
     def add_observation(self, revision: int, states: Mapping[str, MemberState]) -> None:
-        """Add member states to the evidence of active faults, and abort the run if an effect ended early."""
+        """Add observed member states to the evidence of active faults, and abort the run if a fault's effect ended early.
+
+        ``revision`` is the value of the property of that name when the observation began.
+        """
         proofs = {node: self._active.proofs[node] for node in sorted(self._in_effect)}
         pending = {(node, name) for node, proof in proofs.items() for name, one in proof.members.items() if not one.confirmed}
         self._active.observe(states, revision=revision, now=self._clock.monotonic_ns())
@@ -347,9 +364,10 @@ class FaultExecutor:
             self._record_effect(node, {name: why for name, why in missing.items() if why or proof.toll}, proof.fault.toll_doc)
 
     async def undo_late_effects(self, before: dict[str, MemberState] | None) -> None:
-        """Watch the targets of unconfirmed injections, and revert again if they change.
+        """Watch the targets of injections that were never seen to take effect, and revert again if they change.
 
-        An abandoned lever call may still act late, so the watch lasts for as long as the environment allows for that.
+        ``before`` holds the member states before the faults. An abandoned action may still take effect late, so the watch lasts
+        for as long as the environment allows for that.
         """
         until = self._clock.monotonic_ns() + kind_of(self._plan.environment).max_effect_delay(self._plan.environment).ns
         while before is not None and self._unconfirmed and self._clock.monotonic_ns() < until:
@@ -402,9 +420,10 @@ class FaultExecutor:
         return problem
 
     async def _let_go(self, node: str) -> dict[str, str]:
-        """Return the process identity of each member that a momentary fault has finished with.
+        """Return the process identity of each target of a momentary fault, just before that fault is reverted.
 
-        The revert should find that process running. If it has died, the revert would hide that by starting it again.
+        Such a fault has no lasting effect, so the revert should find the same process running. If that has died, the revert
+        would hide the death by starting it again.
         """
         injection = self._injections[node]
         if not injection.proof.fault.momentary or not injection.intent.undo or node in self._unconfirmed or self._is_remote:
@@ -442,7 +461,7 @@ class FaultExecutor:
         return f"{'; '.join(problems)}, although every action reported success" if problems else ""
 
     def _lever_timeout(self, call_count: int) -> Duration:
-        """Return the overall timeout for a number of lever calls.
+        """Return the overall timeout for running ``call_count`` fault actions (lever calls).
 
         It is longer than the timeouts of the individual commands, whose errors show which command hung.
         """
@@ -451,6 +470,7 @@ class FaultExecutor:
 
     @property
     def _is_remote(self) -> bool:
+        """Whether the environment is of a remote kind, as opposed to local processes."""
         return kind_of(self._plan.environment).remote
 
 
@@ -469,10 +489,10 @@ def _format_member_problems(problems: Mapping[str, str]) -> str:
 
 
 def _hold_duration(step: FaultStep, deadline: Duration) -> Duration:
-    """Return how long a fault is held: the longer of its hold and ramp, or ``deadline`` if it has no hold."""
+    """Return how long a step's fault stays active: the longer of its hold and ramp, or ``deadline`` if it has no hold."""
     return deadline if step.hold is None else max(step.hold, step.ramp.over if step.ramp else step.hold)
 
 
 def _describe_error(error: ChaosError | TimeoutError, limit: Duration) -> str:
-    """Return the failure reason for a lever error, or for a timeout after ``limit``."""
+    """Return the reason to record for a failed fault action: the error's message, or that ``limit`` expired."""
     return f"the actions did not finish within {limit}" if isinstance(error, TimeoutError) else error.with_hint

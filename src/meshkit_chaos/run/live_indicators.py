@@ -25,17 +25,18 @@ NO_LAG: Final = Duration(0)
 
 
 class Hasten(Protocol):
-    """A callback that switches faster sampling of a source on or off."""
+    """A callback that switches faster sampling of a metrics source on or off."""
 
     def __call__(self, source: str, *, enabled: bool) -> None: ...
 
 
 class LiveIndicators:
-    """Evaluates the indicators as samples arrive, checks the guard rails, and lets callers wait for a state.
+    """Evaluates a run's indicators (SLIs) as samples arrive, checks the guard rails, and lets callers wait for a state.
 
     ``facts``: the journal so far. ``on_trip``: called once for each guard rail that trips. ``on_change``: called whenever an
     indicator becomes good, bad or unknown. ``lag``: the delay until a scrape is visible. ``patience``: how much longer to wait
-    for a slow server. ``trouble``: returns why a source delivers no rounds. ``hasten``: samples a source more often.
+    for a slow server. ``describe_problem``: returns why a source delivers no samples. ``accelerate``: samples a source more
+    often.
     """
 
     def __init__(
@@ -65,7 +66,7 @@ class LiveIndicators:
         self._hasten, self._bad = hasten, set[str]()
 
     def on_round(self, round_: Round) -> None:
-        """Evaluate every indicator whose source produced this round, and wake the tasks that wait for one."""
+        """Evaluate every indicator that reads this new scrape or probe round, and wake the tasks that wait for one."""
         for name, follower in self._followers.items():
             if follower.source != round_.source:
                 continue
@@ -86,7 +87,7 @@ class LiveIndicators:
         changed.set()
 
     def _adjust_sampling_rate(self, name: str, follower: IndicatorTracker, *, bad: bool) -> None:
-        """Sample the sources of a state indicator more often while it is bad."""
+        """Sample an indicator's sources more often while it is bad, if it measures a state and not a count of events."""
         if self._hasten is None or self._indicators[name].kind != "state":
             return
         self._bad = self._bad | {name} if bad else self._bad - {name}
@@ -99,9 +100,9 @@ class LiveIndicators:
         self._guards_enabled = True
 
     def _has_unresponsive_members(self, follower: IndicatorTracker, round_: Round) -> bool:
-        """Return whether a member without an active fault failed to answer the scrape.
+        """Return whether a member without an active fault failed to answer the scrape that an indicator depends on.
 
-        A broken probe is our own problem, and does not count.
+        A broken probe is this tool's own problem, and does not count.
         """
         if SCRAPE not in follower.sources:
             return False
@@ -156,7 +157,7 @@ class LiveIndicators:
         return await self.until(indicator, "good", after=after, within=within)
 
     async def until(self, indicator: str, state: Literal["good", "bad"], *, after: int, within: Duration) -> tuple[bool, str]:
-        """Wait for a round in which an indicator has ``state``, and that began at or after ``after`` (monotonic ns).
+        """Wait for a sample in which an indicator has ``state``, and that began at or after ``after`` (monotonic ns).
 
         Return whether there was one in time, and a description of that reading or of the last one.
         """
@@ -178,10 +179,10 @@ class LiveIndicators:
     def _find_first_point(
         self, indicator: str, state: str, *, after: int, by: int | None = None, skip: int = 0
     ) -> IndicatorPoint | None:
-        """Return an indicator's first point with ``state`` that began at or after ``after``, or None.
+        """Return an indicator's first evaluated sample that has ``state`` and began at or after ``after``, or None.
 
-        Several points may arrive at once, and all are considered. ``by`` is the latest tick, and ``skip`` the number already
-        checked.
+        Several samples may arrive at once, and all are considered. ``by`` is the latest scheduled time to accept, and ``skip``
+        the number of samples already checked.
         """
         points = self.points[indicator][skip:]
         later = takewhile(lambda point: point.end >= after, reversed(points))
@@ -189,17 +190,26 @@ class LiveIndicators:
         return found[-1] if found else None
 
     async def settled(self, *, after: int) -> None:
-        """Wait until every indicator has been good for the longest settle time, up to a round from ``after`` on."""
+        """Wait until every indicator has stayed good for the longest stabilisation time of any objective.
+
+        The latest sample must also have begun at or after ``after`` (monotonic ns).
+        """
         while not all(self._has_settled(points, after) for points in self.points.values()):
             await self._new_round.wait()
 
     def _has_settled(self, points: Sequence[IndicatorPoint], after: int) -> bool:
-        """Return whether the points end with a good streak of the settle time whose last point began from ``after`` on."""
+        """Return whether an indicator's latest samples have been good for the whole stabilisation time.
+
+        The last sample must also have begun at or after ``after`` (monotonic ns).
+        """
         good = takewhile(lambda point: point.state == "good", reversed(points))
         return any(points[-1].end - point.end >= self._settle for point in good) and points[-1].start >= after
 
     async def unsteady(self, indicators: Sequence[str], *, since: int, within: Duration) -> bool:
-        """Wait at most ``within`` for one of the indicators not to be good since ``since``. Return whether that happened."""
+        """Wait at most ``within`` for any of the indicators to stop being good, and return whether one did.
+
+        Samples from the monotonic time ``since`` on are considered.
+        """
         with suppress(TimeoutError):
             async with asyncio.timeout(within.seconds):
                 while all(self._is_good_since(name, since) for name in indicators):
@@ -208,16 +218,16 @@ class LiveIndicators:
         return False
 
     def _is_good_since(self, indicator: str, since: int) -> bool:
-        """Return whether an indicator has been good since a time. A single lost round is ignored: it hides no outage."""
+        """Return whether an indicator has been good since a time. One missed sample is ignored, as it hides no outage."""
         points = list(takewhile(lambda one: one.start >= since, reversed(self.points[indicator])))
         return all(one.state == "good" or one.lost for one in points) and not any(
             a.lost and b.lost for a, b in pairwise(points)
         )
 
     def check_good_since(self, indicator: str, since: int, *, least: int = 2) -> tuple[bool, str]:
-        """Return whether an indicator was good in every round since a time, and an explanation.
+        """Return whether an indicator was good in every sample since a time, and an explanation.
 
-        At least ``least`` rounds are required.
+        At least ``min_samples`` samples are required.
         """
         points: Sequence[IndicatorPoint] = [point for point in self.points[indicator] if point.start >= since]
         points = drop_lost_points(points) if least else points
@@ -234,7 +244,7 @@ class LiveIndicators:
 
 
 def build_reading(indicator: Indicator, point: IndicatorPoint) -> IndicatorReading:
-    """Convert an indicator's point to a reading with a human-readable description of its value."""
+    """Convert one evaluated sample of an indicator to a reading with a human-readable description of its value."""
     word = "its increase since the previous sample" if indicator.kind == "event" else "its value"
     detail = point.reason if point.value is None else f"{word} is {point.value:g}; expected {indicator.band}"
     if indicator.alert:

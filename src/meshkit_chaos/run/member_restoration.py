@@ -35,9 +35,10 @@ EventRecorder = Callable[[ev.AnyEvent], None]
 
 
 class MemberRestorer:
-    """One attempt to restore the members to their state before a run.
+    """Restores the members to their state before a run, after the process that executed the run is gone.
 
-    ``description`` is the environment as it is registered now, which may have better levers than the one in the record.
+    ``description`` is the environment as it is registered now, which may define better actions (levers) than the one in the
+    run's record.
     """
 
     def __init__(
@@ -61,9 +62,9 @@ class MemberRestorer:
         self._problems: dict[str, str] = {}
 
     async def restore(self) -> tuple[str, ...]:
-        """Revert the faults, newest first, wait for late effects, and verify the members.
+        """Revert the run's faults, newest first, wait for late effects, and verify the members.
 
-        Return the remaining problems, including lever errors. The result is empty if everything is restored.
+        Return the remaining problems, including errors of the undo actions. The result is empty if everything is restored.
         """
         self._record_event(ev.RollbackStarted(reason="the runner is gone"))
         unconfirmed = find_unconfirmed_injections(self._record)
@@ -89,17 +90,17 @@ class MemberRestorer:
         return (*different, *self._problems.values()) if different else ()
 
     def _overlaps_older(self, window: FaultWindow) -> bool:
-        """Return whether an older outstanding fault shares a member with this one."""
+        """Return whether an older fault that has not been reverted targets one of the same members as this fault."""
         older = self._windows[self._windows.index(window) + 1 :]
         return any(one.outstanding and set(one.members) & set(window.members) for one in older)
 
     async def _find_changed_members(self) -> dict[str, MemberState] | None:
-        """Return the current states of the members that differ from the fingerprint, or None if observation fails."""
+        """Return the current states of the members that differ from before the run, or None if observation fails."""
         after, _ = await compare_with_fingerprint(self._environment, self._before)
         return None if after is None else {name: after[name] for name in after if self._has_changed(name, after)}
 
     def _has_changed(self, member: str, after: Mapping[str, MemberState]) -> bool:
-        """Return whether a member differs from its fingerprint or, without a fingerprint, is not running."""
+        """Return whether a member differs from its recorded state before the run or, without one, is not running."""
         if self._before is None:
             return bool(describe_not_running({member: after[member]}))
         return member in self._before and bool(diff_fingerprints({member: self._before[member]}, {member: after[member]}))
@@ -151,7 +152,7 @@ class MemberRestorer:
             return ()
 
     async def _undo_late_effects(self, unconfirmed: Collection[FaultWindow]) -> None:
-        """Watch the targets of unconfirmed injections, and revert again if an abandoned lever call acts late."""
+        """Watch the targets of injections that were never seen to take effect, and revert again if they do so late."""
         until = late_effect_deadline(self._record, unconfirmed, self._description, self._clock)
         while unconfirmed and self._clock.monotonic_ns() < until:
             await asyncio.sleep(_POLL_INTERVAL_S)
@@ -161,7 +162,7 @@ class MemberRestorer:
                     await self._revert(window.node, window.members, window.undo)
 
     async def _verify(self) -> tuple[str, ...]:
-        """Compare the members with their fingerprint, record the result, and return the differences.
+        """Compare the members with their state before the run, record the result, and return the differences.
 
         Only readiness is waited for, because a resumed member may need a moment.
         """
@@ -194,7 +195,7 @@ def find_unconfirmed_injections(record: Record) -> tuple[FaultWindow, ...]:
 def late_effect_deadline(
     record: Record, unconfirmed: Collection[FaultWindow], description: EnvironmentDescription, clock: Clock
 ) -> int:
-    """Return the monotonic time until which the levers of unconfirmed injections may still act.
+    """Return the monotonic time until which injections that were never seen to take effect may still do so.
 
     A recorded failure may be long past, so its age is measured with the wall clock.
     """

@@ -19,9 +19,9 @@ _POLL_INTERVAL_S: Final = 0.05
 
 
 class StartTimeBounds:
-    """The interval in which the last member's process started: from ``not_before`` to ``since``, in monotonic ns.
+    """The interval in which restarted members' processes started, or that of the last of them if there are several.
 
-    A bound is None if it was not observed.
+    It lasts from ``not_before`` to ``since``, in monotonic ns. A bound is None if it was not observed.
     """
 
     def __init__(self) -> None:
@@ -33,9 +33,10 @@ class StartTimeBounds:
 async def detect_start(
     environment: Environment, clock: Clock, calls: tuple[LeverCall, ...], *, replacing: Mapping[str, MemberState] | None = None
 ) -> AsyncIterator[StartTimeBounds]:
-    """Measure when the members that ``calls`` start begin to run, while the body executes those calls.
+    """Measure when the processes of restarted members start, while the ``with`` block runs the actions in ``calls``.
 
-    ``replacing`` holds the earlier member states. Only a process with a different identity counts as started.
+    Yield an object that receives the time bounds. ``replacing`` holds the earlier member states. Only a process with a
+    different identity counts as started.
     """
     bounds = StartTimeBounds()
     members = {call.member for call in calls if isinstance(call, Start | Join)}
@@ -63,7 +64,10 @@ def _identities(members: set[str], states: Mapping[str, MemberState] | None) -> 
 
 
 async def _poll_until_started(environment: Environment, clock: Clock, bounds: StartTimeBounds, before: dict[str, str]) -> None:
-    """Poll until every member in ``before`` is up with a new process identity, and update ``bounds``."""
+    """Poll until every member has a running process with another identity than in ``before``.
+
+    ``bounds`` receives the times of the last poll before that and of the first poll after it.
+    """
     while bounds.since is None:
         await asyncio.sleep(_POLL_INTERVAL_S)
         with contextlib.suppress(EnvironmentProblem):

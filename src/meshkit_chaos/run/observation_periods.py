@@ -15,12 +15,16 @@ _MIN_SETTLE_PHASE_NS: Final = 2 * 10**9
 
 
 def converge_observation_end(plan: Plan, injected: Mapping[str, int]) -> int:
-    """Return the time by which every ``converge`` objective has been observed for long enough, with a margin."""
+    """Return the time until which a run must observe the system to evaluate all its ``converge`` objectives.
+
+    These limit the time from an injection to recovery. ``injected`` maps plan nodes to injection times. A margin for sampling
+    is included.
+    """
     return _converge_end(plan, injected) + _sampling_margin(plan)
 
 
 def _converge_end(plan: Plan, injected: Mapping[str, int]) -> int:
-    """Return the time by which every ``converge`` objective has been observed for long enough, without a margin."""
+    """Return the time until which ``converge`` objectives (injection to recovery) need samples, without a margin."""
     objectives = plan.scenario.objectives
     in_order = sorted(injected, key=injected.__getitem__)
     instants = [
@@ -33,19 +37,20 @@ def _converge_end(plan: Plan, injected: Mapping[str, int]) -> int:
 
 
 def settle_phase_end(plan: Plan, injected: Mapping[str, int], reverted: Mapping[str, int], *, now: int) -> int:
-    """Return the time at which a settle phase that begins ``now`` may end.
+    """Return when a run's settle phase, the observation after the last step and revert, may end if it begins ``now``.
 
-    The phase has a minimum length if an objective applies to the phase itself.
+    ``injected`` and ``reverted`` map plan nodes to times. The phase has a minimum length if an objective applies to the phase
+    itself.
     """
     own = _MIN_SETTLE_PHASE_NS if any(objective.during == "settle" for objective in plan.scenario.objectives) else 0
     return max(max(now, _converge_end(plan, injected), _recover_end(plan, reverted)) + _sampling_margin(plan), now + own)
 
 
 def earliest_settle_end(plan: Plan, injected: Mapping[str, int], reverted: Mapping[str, int], *, now: int) -> int | None:
-    """Return the time from which one good round of every indicator ends the settle phase early.
+    """Return the time from which a good sample of every indicator ends the run's final observation (settle phase) early.
 
-    The margin only waits for such a round. Return None if more rounds could matter: for a ``stay`` objective, or with an
-    external metrics server.
+    The phase's margin only waits for such a sample. Return None if more samples could matter: for a ``stay`` objective, or with
+    an external metrics server.
     """
     if plan.sample_lag.ns or any(objective.type.measures != "recovery" for objective in plan.scenario.objectives):
         return None
@@ -54,7 +59,10 @@ def earliest_settle_end(plan: Plan, injected: Mapping[str, int], reverted: Mappi
 
 
 def stay_outage_waits(plan: Plan) -> dict[str, int]:
-    """Return, by indicator, how long to observe an ongoing outage to know whether ``stay`` tolerates it, in ns."""
+    """Return, by indicator, how many ns to keep observing an outage that is still going on at the end of a run.
+
+    That is long enough to know whether the outage exceeds what the ``stay`` (availability) objectives tolerate.
+    """
     longest: dict[str, int] = {}
     for objective in plan.scenario.objectives:
         if objective.type.measures == "share" and (objective.tolerate is None or objective.tolerate.ns):
@@ -75,7 +83,7 @@ def revert_outage_waits(plan: Plan, last_good: Mapping[str, int], revert_times: 
 
 
 def _recover_end(plan: Plan, reverted: Mapping[str, int]) -> int:
-    """Return the time by which every ``recover`` objective has been observed for long enough, without a margin."""
+    """Return the time until which ``recover`` objectives (revert to recovery) need samples, without a margin."""
     last = max(reverted.values(), default=0)
     instants = [
         max(_times_of_step(reverted, objective.after), default=last) + objective.observed_for.ns
@@ -86,14 +94,14 @@ def _recover_end(plan: Plan, reverted: Mapping[str, int]) -> int:
 
 
 def _times_of_step(times: Mapping[str, int], step_id: str | None) -> list[int]:
-    """Return the times, out of those given by plan node, that belong to the injections of one step."""
+    """Return the injection or revert times that belong to one scenario step, out of ``times`` by plan node."""
     return [instant for node, instant in times.items() if step_of(node) == step_id]
 
 
 def _sampling_margin(plan: Plan) -> int:
-    """Return the extra observation time in ns: three rounds of the slowest source, plus the longest probe timeout.
+    """Return the extra observation time in ns: three sampling intervals of the slowest source, plus a probe timeout.
 
-    The last round must be requested and answered before the run ends.
+    The longest probe timeout is used. The last sample must be requested and answered before the run ends.
     """
     probes = probes_by_name(plan.scenario.indicators)
     read = {source for indicator in plan.scenario.indicators for source in IndicatorTracker(indicator, probes).sources}

@@ -56,8 +56,8 @@ class RecoveryResult:
 def resolve_environment_folder(run_folder: Path, started: ev.RunStarted) -> Path:
     """Return the directory in which a run's environment keeps its state.
 
-    Raises CannotRun if the journal names a directory other than the registered one. An attached system may be registered by its
-    name on any machine.
+    Raises CannotRun if the journal names a directory other than the registered one. An existing system that the tool only
+    attaches to may be registered by its name on any machine.
     """
     if not started.deployed:
         folder = environment_folder(started.environment_id)
@@ -73,7 +73,8 @@ def resolve_environment_folder(run_folder: Path, started: ev.RunStarted) -> Path
 def check_run_ownership(run_folder: Path, started: ev.RunStarted) -> None:
     """Raise CannotRun if a run belongs to another user or to an earlier boot of the machine.
 
-    An attached system still exists when its record comes from another machine, where user ids differ.
+    An existing system that the tool only attaches to is exempt if its record comes from another machine: the system is still
+    there, and user ids differ between machines.
     """
     try:
         owner = run_folder.lstat().st_uid
@@ -92,10 +93,10 @@ def check_run_ownership(run_folder: Path, started: ev.RunStarted) -> None:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RecoveryOptions:
-    """Which process rolls back a run, why, and how.
+    """The options for rolling back a run whose runner is gone: which process does it, why, and how.
 
     ``known``: an earlier copy of the journal, in case the file is gone. ``has_lease``: the caller already holds the
-    environment's lease. ``records``: whether to write to the journal, which stays unchanged after its final entry.
+    environment's lease (lock). ``records``: whether to write to the journal, which stays unchanged after its final entry.
     """
 
     writer: ev.Writer
@@ -164,10 +165,11 @@ def _read_best_record(run_folder: Path, known: Record | None) -> Record:
 
 
 def _may_have_left_faults(record: Record, run_folder: Path, folder: Path) -> bool:
-    """Return whether a run may have left faults in a persistent environment, according to its notes or the record.
+    """Return whether a run may have left faults in a persistent environment.
 
-    A deployed environment that is not waiting for this run has been redeployed since. An attached system is never redeployed,
-    so the record may be the only trace of the run.
+    The evidence is the environment's files about its unfinished run, or else the run's record. An environment that this tool
+    deployed, and whose files do not name this run, has been redeployed since. An existing system that the tool attaches to is
+    never redeployed, so the record may be the only trace of the run.
     """
     assert record.started is not None
     if is_pending_run(folder, run_folder, record.started.run):
@@ -192,9 +194,9 @@ def _needs_undo(record: Record, run_folder: Path, folder: Path) -> bool:
 
 
 def is_pending_run(folder: Path, run_folder: Path, run: str) -> bool:
-    """Return whether this run is the one that an environment is open or quarantined for.
+    """Return whether the environment in ``folder`` names this run as its unfinished run or as the cause of its quarantine.
 
-    The run is matched by its ULID, because its results may have been moved, or by its directory if the note has no ULID.
+    The run is matched by its ULID, because its results may have been moved, or by its directory if no ULID was saved.
     """
     notes = [note for note in (load_quarantine(folder), load_open_run(folder)) if note is not None]
     return any(
@@ -203,13 +205,13 @@ def is_pending_run(folder: Path, run_folder: Path, run: str) -> bool:
 
 
 def mark_recovered(folder: Path) -> None:
-    """Lift an environment's quarantine and clear its open run, so that the next run can start."""
+    """Lift an environment's quarantine and delete its marker of an unfinished run, so that the next run can start."""
     lift_quarantine(folder)
     clear_open_run(folder)
 
 
 def _take_over_journal(run_folder: Path, clock: Clock, options: RecoveryOptions) -> tuple[Journal | None, tuple[str, ...]]:
-    """Take over a run's journal. Return it, or None and the error message if it cannot be written."""
+    """Open a dead runner's journal for writing. Return it, or None and the error message if it cannot be written."""
     try:
         return Journal.take_over(run_folder, clock, writer=options.writer, reason=options.reason), ()
     except JournalUnwritable as error:
@@ -217,7 +219,7 @@ def _take_over_journal(run_folder: Path, clock: Clock, options: RecoveryOptions)
 
 
 def is_cleaned_up(record: Record) -> bool:
-    """Return whether a record shows that nothing is left to undo. A damaged record never does."""
+    """Return whether a run's record shows that no fault or deployment is left to undo. A damaged record never does."""
     if record.started is None or record.damage:
         return False
     if record.started.deployed:
@@ -329,6 +331,6 @@ class _Recovery:
             return RecoveryResult(acted=True)
         assert self._record.started is not None
         note = Quarantine(run=str(self._run_folder), id=self._record.started.run, differences=left)
-        with contextlib.suppress(OSError):  # on a full disk, the open-run note still blocks the next run
+        with contextlib.suppress(OSError):  # on a full disk, the marker of the unfinished run still blocks the next run
             save_quarantine(self._folder, note)
         return RecoveryResult(acted=True, left=left)

@@ -39,8 +39,9 @@ async def accept_current_state(folder: Path) -> RecoveryResult:
 async def recover_without_journal(folder: Path, run_folder: Path, *, broken: bool) -> RecoveryResult:
     """Check that all members of an environment are running, and mark it as recovered if they are.
 
-    ``broken`` means that a run is known to have left it dirty; the stopped members of an attached system are then started.
-    Raises EnvironmentBusy while the lease is held, because a run that is just starting has no journal either.
+    ``known_dirty`` means that a run is known to have left it unrestored. If it is an existing system that the tool attaches to,
+    its stopped members are then started. Raises EnvironmentBusy while the lease is held, because a run that is just starting
+    has no journal either.
     """
     with lease_for_recovery(folder, RecoveryOptions(writer="recover", reason="")):
         environment = _open_existing(folder)
@@ -79,9 +80,10 @@ def _check_deployed(states: dict[str, MemberState], folder: Path, run_folder: Pa
 
 
 async def _recover_attached(environment: StandingEnvironment, *, broken: bool) -> RecoveryResult:
-    """Check the members of an attached system, and start or resume them if a run is known to have ``broken`` it.
+    """Check the members of an existing system that the tool attaches to, and repair them if a run broke it.
 
-    Other problems are only reported, because they may be deliberate.
+    With ``known_dirty``, stopped members are started and paused ones resumed. Other problems are only reported, because they
+    may be deliberate.
     """
     if still_active := await environment.quiesce():
         return RecoveryResult(acted=False, left=still_active)
@@ -103,7 +105,7 @@ async def _recover_attached(environment: StandingEnvironment, *, broken: bool) -
 
 
 def _repair_call(member: str, state: MemberState) -> LeverCall | None:
-    """Return the lever call that resumes a paused member or starts a stopped one, or None if it is running."""
+    """Return the action that resumes a paused member or starts a stopped one, or None if the member is running."""
     return Resume(member) if state.paused else None if state.up else Start(member)
 
 

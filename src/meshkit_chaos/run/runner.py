@@ -136,7 +136,7 @@ def _build_started_event(request: RunRequest, clock: Clock) -> ev.RunStarted:
 
 @contextlib.contextmanager
 def _supervised_by_watchdog(engine: Engine, watchdog: Watchdog | None) -> Iterator[None]:
-    """Send heartbeats to the watchdog during the block, and report its death to the engine."""
+    """Send heartbeats to the watchdog process during the block, and notify the run's engine if the watchdog dies."""
     if watchdog is None:
         yield
         return
@@ -160,7 +160,7 @@ def _abort_on_signal(engine: Engine) -> Iterator[None]:
     late: list[signal.Signals] = []
 
     def on_signal(number: signal.Signals) -> None:
-        """Report the first signal to the engine, or keep the signal for later if the run has finished."""
+        """Report the first signal to the run, so that it aborts, or keep the signal for later if the run has finished."""
         if engine.finished:
             late.append(number)
         elif not handled:

@@ -135,7 +135,10 @@ class _JournalFollower:
             pass
 
     def follow_until_undone(self) -> None:
-        """Follow the journal until the watchdog's first rollback attempt ends. If it fails, the watchdog retries alone."""
+        """Pass on new journal entries until the watchdog's first attempt to roll back the run ends.
+
+        If that attempt fails, the watchdog retries alone.
+        """
         while self._watchdog is not None and not self._poll(self._watchdog, _READ_INTERVAL_S):
             if self._undone or self.tail.finished:
                 self._poll(self._watchdog, _WATCHDOG_EXIT_TIMEOUT_S)

@@ -27,7 +27,11 @@ _LAST_ROUNDS_TIMEOUT_S: Final = 2.0
 
 
 class RunSampler(Protocol):
-    """The interface that a run needs from a sampler: it samples until stopped, and reports rounds and source problems."""
+    """The interface that a run needs from a metrics sampler.
+
+    The sampler scrapes and probes until it is stopped, and reports each completed round of samples and any problems of its
+    sources.
+    """
 
     @property
     def recorder(self) -> Recorder:
@@ -35,19 +39,19 @@ class RunSampler(Protocol):
         ...
 
     def subscribe_to_rounds(self, listener: Callable[[Round], None]) -> None:
-        """Call ``listener`` with every further round."""
+        """Call ``listener`` with every scrape or probe round that completes from now on."""
         ...
 
     def add_event_listener(self, listener: Callable[[ev.AnyEvent], object]) -> None:
-        """Call ``listener`` with the journal events in which sources describe themselves or their problems."""
+        """Call ``listener`` with the journal events in which metrics sources describe themselves or their problems."""
         ...
 
     def current_problem(self, source: str) -> str:
-        """Return why a source currently delivers no rounds, or an empty string."""
+        """Return why a metrics source currently delivers no samples, or an empty string if it has no problem."""
         ...
 
     def set_accelerated(self, source: str, *, enabled: bool) -> None:
-        """Switch faster sampling of a source on or off."""
+        """Switch faster sampling of a metrics source on or off."""
         ...
 
     async def run(self) -> None:
@@ -61,10 +65,10 @@ class RunSampler(Protocol):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SampleSink:
-    """The callbacks that receive the output and the errors of sample collection.
+    """The callbacks that receive the output and the errors of a run's sample collection.
 
-    ``record`` appends an event. ``write_block`` stores a block and returns its name, or raises JournalUnwritable, which is
-    passed to ``on_unwritable``. ``on_error`` receives any exception from a background task.
+    ``record`` appends an event to the journal. ``keep`` stores a block of samples and returns its name, or raises
+    JournalUnwritable, which is passed to ``on_unwritable``. ``on_error`` receives any exception from a background task.
     """
 
     record: Callable[[ev.AnyEvent], object]
@@ -95,7 +99,7 @@ class SampleCollector:
 
     @property
     def live_indicators(self) -> LiveIndicators:
-        """The live view of the indicators. It is available only after ``start``."""
+        """The object that evaluates the indicators (SLIs) as samples arrive. It is available only after ``start``."""
         assert self._live is not None
         return self._live
 
@@ -146,7 +150,10 @@ class SampleCollector:
         self._sink.record(ev.SamplesFlushed(block=name, bytes=len(data), rounds=len(block.rounds), samples=samples))
 
     async def stop(self) -> None:
-        """Stop sampling and flush. Open rounds get a short time to finish, because a slow answer is evidence too."""
+        """Stop sampling, and write the remaining samples.
+
+        Scrapes and probes in progress get a short time to finish, because a slow answer is evidence too.
+        """
         background, self._background = self._background, []
         if self._sampler is not None:
             self._sampler.stop()

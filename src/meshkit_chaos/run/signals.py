@@ -44,7 +44,10 @@ class SignalLatch:
 
 @contextlib.contextmanager
 def latch_signals(*, quiet: bool = False) -> Iterator[SignalLatch]:
-    """Catch stop signals in a ``SignalLatch`` during the block. Outside the main thread, handlers stay unchanged."""
+    """Remember SIGINT, SIGTERM and SIGHUP in the yielded ``SignalLatch`` during the block, instead of exiting.
+
+    Outside the main thread, handlers stay unchanged.
+    """
     latch = SignalLatch()
     latch.quiet = quiet
     with _install_handler(latch):
@@ -82,9 +85,10 @@ def handled_by(callback: Callable[[signal.Signals], None]) -> contextlib.Abstrac
 
 @contextlib.contextmanager
 def handled_in_loop(callback: Callable[[signal.Signals], None]) -> Iterator[None]:
-    """Pass stop signals to ``callback`` in the running event loop, including one that was latched just before.
+    """Pass SIGINT, SIGTERM and SIGHUP to ``callback`` in the running event loop during the block.
 
-    Signals that the loop did not deliver are raised again for the previous handler.
+    This includes a signal that a ``SignalLatch`` caught just before. Signals that the loop did not deliver are raised again for
+    the previous handler.
     """
     loop = asyncio.get_running_loop()
     arrived: list[signal.Signals] = []

@@ -131,7 +131,7 @@ def step(state: State, message: do.Input, now: int) -> Transition:  # noqa: C901
 
 
 def _enter_phase(state: State, phase: PhaseName) -> Transition:
-    """Switch to a phase and record that in the journal, unless the run is already in it."""
+    """Switch the run to a phase and emit the command that records it in the journal, unless it is already in it."""
     if state.phase == phase:
         return state, ()
     return replace(state, phase=phase), (do.Write(ev.PhaseEntered(phase=phase)),)
@@ -146,13 +146,13 @@ def _begin(state: State) -> Transition:
 
 
 def _check_prerequisites(state: State) -> Transition:
-    """Enter the prerequisites phase, and tell the engine to check them."""
+    """Enter the run's prerequisites phase, and emit the command to check the scenario's prerequisites."""
     state, entered = _enter_phase(replace(state, stage="checking"), "prerequisites")
     return state, (*entered, do.CheckPrerequisites())
 
 
 def _start_baseline(state: State, now: int) -> Transition:
-    """Enter the baseline phase, schedule its check, and start the scenario's timeout."""
+    """Enter the baseline phase before the first fault, schedule its steady-state check, and start the run's timeout."""
     plan = state.plan
     deadline = now + (plan.scenario.steady_state.within + plan.moment + plan.sample_lag).ns
     state, entered = _enter_phase(replace(state, stage="baseline", baseline_since=now, steady_by=deadline), "baseline")
@@ -172,7 +172,7 @@ def _restart_baseline(state: State, now: int) -> Transition:
 
 
 def _schedule_baseline_check(state: State, now: int) -> do.Command:
-    """Return the command that checks the baseline at its end.
+    """Return the command that checks, at the end of the baseline phase, whether the system stayed in its steady state.
 
     If the scenario may wait for another steady period, the check ends as soon as the steady state is violated.
     """
@@ -182,9 +182,9 @@ def _schedule_baseline_check(state: State, now: int) -> do.Command:
 
 
 def _baseline_duration(state: State) -> int:
-    """Return the length of the baseline in ns.
+    """Return the length in ns of the baseline phase, in which the system is observed before the first fault.
 
-    With an external metrics server, it covers at least two rounds, plus the lag until they are visible.
+    With an external metrics server, it covers at least two scrapes, plus the lag until they are visible.
     """
     lasting, lag = state.plan.steady_state_duration.ns, state.plan.sample_lag.ns
     return max(lasting, 2 * state.plan.round_every.ns) + lag if lag else lasting
@@ -270,7 +270,10 @@ def _start_node(state: State, node: Node, now: int) -> Transition:
 
 
 def _skip_node(state: State, node: OmittedFaultNode, now: int) -> Transition:
-    """Record the time at which a control run skips an injection or revert, because objectives count from it."""
+    """Complete a plan node for an injection or revert that a control run (a run without its faults) leaves out.
+
+    Its time is recorded, because objectives are measured from it.
+    """
     state, entered = _enter_phase(state, "revert" if node.undo else "inject")
     done = do.Write(ev.HoldDone(node=node.id))
     times = {**(state.reverted if node.undo else state.injected), node.injection: now}
@@ -307,7 +310,7 @@ def _members_under_fault(state: State, predicate: Callable[[Fault], bool]) -> fr
 
 
 def _on_condition_done(state: State, event: ev.ConditionDone, now: int) -> Transition:
-    """Complete an ``until`` node, or abort if its condition was not met and the step may not continue."""
+    """Complete a step that waited for an indicator's state, or abort the run if it timed out and may not continue."""
     node = next((node for node in state.plan.nodes if node.id == event.node), None)
     if isinstance(node, UntilNode) and not event.met and not node.or_go_on:
         return _abort(state, f"step {event.node}: {event.detail}")
@@ -315,7 +318,11 @@ def _on_condition_done(state: State, event: ev.ConditionDone, now: int) -> Trans
 
 
 def _on_steps_done(state: State, now: int) -> Transition:
-    """After the last step, hold any active faults until ``converge`` objectives are observed, or else settle."""
+    """Advance the run after its last step.
+
+    Faults that are still active are held until the time from injection to recovery has been observed for long enough. If there
+    are none, the final observation (settle phase) begins.
+    """
     if not state.outstanding:
         return _start_settle_phase(state, now)
     state, entered = _enter_phase(replace(state, stage="observing"), "hold")
@@ -323,7 +330,7 @@ def _on_steps_done(state: State, now: int) -> Transition:
 
 
 def _start_settle_phase(state: State, now: int) -> Transition:
-    """Enter the settle phase, and set the timer that ends it."""
+    """Enter the settle phase, in which the system is observed after the last revert, and set the timer that ends it."""
     state, entered = _enter_phase(replace(state, stage="settling"), "settle")
     timer = do.SetTimer("settled", settle_phase_end(state.plan, state.injected, state.reverted, now=now))
     early = earliest_settle_end(state.plan, state.injected, state.reverted, now=now)
@@ -381,13 +388,13 @@ def _on_revert_ended(state: State, event: ev.RevertDone | ev.RevertFailed, now: 
 
 
 def _await_samples(state: State, now: int) -> Transition:
-    """Enter the verify phase after a delay, so that the samples of the settle phase become visible first."""
+    """Enter the run's verify phase, and delay the final check until the metrics server shows the latest samples."""
     state, entered = _enter_phase(replace(state, stage="verifying"), "verify")
     return state, (*entered, do.SetTimer("arrived", now + state.plan.sample_lag.ns))
 
 
 def _start_verification(state: State) -> Transition:
-    """Enter the verify phase, and tell the engine to check the members."""
+    """Enter the run's verify phase, and emit the command for the final check of the members."""
     state, entered = _enter_phase(replace(state, stage="verifying"), "verify")
     return state, (*entered, _final_check_command(state))
 

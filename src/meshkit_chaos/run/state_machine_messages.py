@@ -62,19 +62,22 @@ class Inject(Struct, frozen=True):
 
 
 class Adjust(Struct, frozen=True):
-    """A command to change an active fault as the adjust node specifies."""
+    """A command to change the intensity of an active fault, as the given node of the plan specifies."""
 
     node: str
 
 
 class AwaitCondition(Struct, frozen=True):
-    """A command to wait for the indicator condition of an ``until`` node."""
+    """A command to wait until an indicator reaches the state that an ``until`` step of the plan requires."""
 
     node: str
 
 
 class AwaitSettled(Struct, frozen=True):
-    """A command to fire the ``settled`` timer early, once every indicator has settled in a round from ``after`` on."""
+    """A command to end the run's final observation (settle phase) early, once every indicator is stable and good.
+
+    The latest sample must have begun at or after ``after`` (monotonic ns).
+    """
 
     after: int
 
@@ -91,11 +94,11 @@ class Revert(Struct, frozen=True):
 
 
 class Verify(Struct, frozen=True):
-    """A command to compare fingerprints and wait for the indicators that the rollback must restore."""
+    """A command to verify the rollback: compare the members with their state before the faults, and await good SLIs."""
 
 
 class ObserveFinalState(Struct, frozen=True):
-    """A command to observe the members one last time in a run without faults. No fingerprints are compared."""
+    """A command to observe the members one last time in a run without faults, with no comparison to an earlier state."""
 
 
 class Teardown(Struct, frozen=True):
@@ -130,7 +133,7 @@ Command = (
 
 
 class Begin(Struct, frozen=True):
-    """The first input of every run."""
+    """The first input of every run's state machine, which starts the run."""
 
 
 class TimerFired(Struct, frozen=True):
@@ -165,9 +168,9 @@ class InjectionResult(Struct, frozen=True):
 
 
 class ActingStopped(Struct, frozen=True):
-    """The input that reports that all cancelled operations have ended, so no further intent can be written.
+    """The state machine input that reports that all operations cancelled by an abort have ended.
 
-    The state machine has already received every event that they wrote.
+    No further injection can begin. The state machine has already received every event that the operations wrote.
     """
 
 
@@ -182,7 +185,10 @@ class JournalLost(Struct, frozen=True):
 
 
 class EngineFailed(Struct, frozen=True):
-    """The input that reports an unexpected exception from a command. It is our own bug, and aborts the run."""
+    """The input that reports an unexpected exception while executing a command of the state machine.
+
+    It is a bug in this tool, and aborts the run.
+    """
 
     reason: str
 

@@ -57,7 +57,10 @@ class SteadyStateMonitor:
         self.notify(do.SteadyStateWaitResult(await self.good(Duration(command.within))))
 
     async def settled(self, command: do.AwaitSettled) -> None:
-        """Wait until every indicator has settled, then fire the state machine's ``settled`` timer early."""
+        """Wait until every indicator has stayed good for its stabilisation time, then end the settle phase early.
+
+        This fires the state machine's ``settled`` timer.
+        """
         await asyncio.sleep((command.after - self.clock.monotonic_ns()) / 1e9)
         await self.live_indicators().settled(after=command.after)
         self.notify(do.TimerFired("settled"))

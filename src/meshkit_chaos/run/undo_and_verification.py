@@ -33,10 +33,10 @@ _OBSERVE_TIMEOUT_S: Final = 300.0
 async def run_undo_calls(
     environment: Environment, calls: tuple[LeverCall, ...], within_ns: int, *, last_error: str = "", pull: Pull | None = None
 ) -> str:
-    """Run undo lever calls, in parallel across members. Return the errors, or an empty string on success.
+    """Run the actions (lever calls) that undo a fault, in parallel across members.
 
-    ``last_error`` comes from an earlier attempt, and is repeated if this one times out without details. ``pull`` runs each call
-    in place of the environment.
+    Return the errors, or an empty string on success. ``last_error`` comes from an earlier attempt, and is repeated if this one
+    times out without details. ``pull`` runs each call in place of the environment.
     """
     by_member: dict[str, list[LeverCall]] = {}
     for call in calls:
@@ -57,9 +57,9 @@ async def run_undo_calls(
 
 
 async def _pull_in_order(pull: Pull, calls: list[LeverCall]) -> str:
-    """Run one member's lever calls in order, and return the first error or an empty string.
+    """Run one member's actions (lever calls) in order with ``pull``, and return the first error or an empty string.
 
-    A lever that is cancelled while waiting adds what it was waiting for as a note to the exception, which is included.
+    An action that is cancelled while waiting adds what it was waiting for as a note to the exception, which is included.
     """
     try:
         for call in calls:
@@ -72,7 +72,10 @@ async def _pull_in_order(pull: Pull, calls: list[LeverCall]) -> str:
 
 
 def diff_fingerprints(before: dict[str, MemberState], after: dict[str, MemberState]) -> tuple[str, ...]:
-    """Describe how two fingerprints differ. Process identities are ignored, so a restart is no difference."""
+    """Describe how two snapshots of the members' states differ.
+
+    Process identities are ignored, so a restart is no difference.
+    """
     out = [f"{name} is missing" for name in before if name not in after]
     out += [f"{name} was not there before" for name in after if name not in before]
     for name in before.keys() & after.keys():
@@ -99,7 +102,10 @@ def diff_fingerprints(before: dict[str, MemberState], after: dict[str, MemberSta
 
 
 def ignore_digests(before: Mapping[str, MemberState]) -> dict[str, MemberState]:
-    """Return a fingerprint that accepts any binary and configuration, for a system that was redeployed from outside."""
+    """Return a copy of the member states whose digests match any binary and configuration.
+
+    This is for comparisons after the system was redeployed from outside.
+    """
     return {
         name: structs.replace(state, binary_digest=ANY_DIGEST, configuration_digest=ANY_DIGEST)
         for name, state in before.items()
@@ -109,7 +115,7 @@ def ignore_digests(before: Mapping[str, MemberState]) -> dict[str, MemberState]:
 def find_changed_members(
     before: Mapping[str, MemberState], after: Mapping[str, MemberState], *, among: Collection[str]
 ) -> frozenset[str]:
-    """Return the members in ``among`` whose state differs between two fingerprints."""
+    """Return the members in ``among`` whose state differs between two snapshots."""
     both = before.keys() & after.keys() & set(among)
     return frozenset(name for name in both if diff_fingerprints({name: before[name]}, {name: after[name]}))
 
@@ -154,7 +160,7 @@ async def describe_not_ready(environment: Environment, ready: ReadyOf, names: It
 
 
 def describe_not_running(states: Mapping[str, MemberState]) -> tuple[str, ...]:
-    """Return a message for each member that is down or paused. This needs no fingerprint."""
+    """Return a message for each member that is down or paused. No earlier state is needed for this."""
     return tuple(
         f"{name} is {'paused' if state.paused else 'down'}" for name, state in states.items() if state.paused or not state.up
     )

@@ -13,7 +13,10 @@ from meshkit_chaos.journal import events as ev
 
 
 class DeathDetector:
-    """Detects unexpected deaths by tracking the process identity of each member that no fault may have replaced."""
+    """Detects members whose process exits or is replaced although no fault is active on them.
+
+    It compares each member's process identity from one observation to the next.
+    """
 
     def __init__(self, before: Mapping[str, MemberState]) -> None:
         self._before = before
@@ -47,7 +50,7 @@ class DeathDetector:
             return "its process exited although no fault was active on it"
         if (
             state.up and member not in self._targeted and (deployed := _describe_redeployment(self._before[member], state))
-        ):  # else our revert did it
+        ):  # on a targeted member, our own revert may have caused the change
             return f"{ev.REDEPLOYED}: {deployed}"
         if state.up and old_identity and old_identity != state.identity:
             return "its process was replaced although no fault was active on it"

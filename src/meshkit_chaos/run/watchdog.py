@@ -35,7 +35,7 @@ class FollowUpCommand:
     env: Mapping[str, str] = field(default_factory=dict)
 
     def unless_this_process_lives(self) -> FollowUpCommand:
-        """Return the same command, to be run only if this process has died too."""
+        """Return a copy of this command that the watchdog runs only if the current process has died too."""
         me = read_process_stat(os.getpid())
         assert me is not None
         return FollowUpCommand(words=self.words, env={**self.env, COMMAND_PROCESS: f"{os.getpid()}@{me[1]}"})
@@ -45,7 +45,10 @@ NO_FOLLOW_UP: Final = FollowUpCommand()
 
 
 class Watchdog:
-    """A handle to a running watchdog process, which must be ready before the run writes its first intent."""
+    """A handle to the watchdog process, which rolls back a run if the runner dies or hangs.
+
+    The watchdog must be ready before the run deploys or injects anything.
+    """
 
     def __init__(self, process: subprocess.Popen[bytes], log: Path) -> None:
         self._process = process
@@ -66,7 +69,7 @@ class Watchdog:
     ) -> Watchdog:
         """Start the watchdog process and wait until it is ready. Raises CannotRun.
 
-        ``keep`` lists file descriptors (leases) that it holds for as long as it lives.
+        ``lease_fds`` are the file descriptors of environment locks (leases) that it holds for as long as it lives.
         """
         me = read_process_stat(os.getpid())
         assert me is not None

@@ -65,7 +65,7 @@ def main() -> int:
 
 
 def _is_command_alive() -> bool:
-    """Return whether the command that started the run is alive. If so, it releases its lease after its last run."""
+    """Return whether the CLI process that started the run is alive. If so, it releases its lease after its last run."""
     pid, _, started = os.environ.get(COMMAND_PROCESS, "0@0").partition("@")
     stat = read_process_stat(int(pid))
     return stat is not None and stat[0] not in {"Z", "X"} and stat[1] == int(started)
@@ -141,12 +141,12 @@ class HeartbeatMonitor:
 
 
 class _DeadlineTail(JournalTail):
-    """A journal follower that tracks the earliest deadline of the run."""
+    """Follows a run's journal, and tracks the earliest deadline by which a fault or deployment must be undone."""
 
     _deadline: int | None = None
 
     def read_deadline(self) -> int | None:
-        """Read new journal entries, and return the earliest deadline of anything that is still active."""
+        """Read new journal entries, and return the earliest deadline for undoing an active fault or deployment."""
         if self.read():
             self._deadline = earliest_deadline(self.record)
         return self._deadline

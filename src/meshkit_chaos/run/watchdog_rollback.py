@@ -56,7 +56,10 @@ class WatchdogRollback:
             self._state = load_owned_state(self._environment)
 
     def is_needed_after(self, record: Record) -> bool:
-        """Return whether a finished run left a persistent environment dirty, or left containers or pods behind."""
+        """Return whether a finished run still needs a rollback.
+
+        That is so if it left a persistent environment unrestored, or left containers or pods behind.
+        """
         outlives_boots = record.started is not None and kind_of(record.started.plan.environment).outlives_boots
         return (outlives_boots or self._environment is not None) and not is_cleaned_up(record)
 
@@ -119,7 +122,7 @@ class WatchdogRollback:
                 await asyncio.sleep(_JOURNAL_LOCK_POLL_S)
 
     def _let_go(self) -> None:
-        """Release the leases inherited from the runner. Each later attempt acquires its own lease."""
+        """Release the environment locks (leases) inherited from the runner. Each later attempt acquires its own."""
         for descriptor in self._leases:
             os.close(descriptor)
         self._leases = ()
@@ -135,7 +138,7 @@ class WatchdogRollback:
             _log(f"the saved state of the environment is missing, and cannot be written again: {error}")
 
     def _report_retries(self, status: RetryStatus) -> None:
-        """Add the retry status to the environment's quarantine note, to show that the watchdog is still trying."""
+        """Add the retry status to the file that quarantines the environment, to show that the watchdog is still trying."""
         note = load_quarantine(self._environment) if self._environment is not None else None
         if note is None or self._environment is None:
             return

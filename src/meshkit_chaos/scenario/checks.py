@@ -33,13 +33,13 @@ def lint_url(url: str, *, at: Location) -> None:
 
 
 def lint_template(text: str, *, at: Location, known: TemplateNames) -> None:
-    """Report a malformed or unknown ``${…}`` template in a string."""
+    """Report a malformed or unknown ``${…}`` template in a string, as a lint problem at the YAML location ``at``."""
     if "${" in text and (found := template_problem(text, known)) is not None:
         at.report("MC116", found[0], hint=found[1])
 
 
 def _templated_strings(check: Check, at: Location) -> Iterator[tuple[Location, str]]:
-    """Yield the location and text of each string in a check that may contain templates."""
+    """Yield the YAML location and text of each string in an HTTP, TCP or command check that may contain ``${…}``."""
     match check:
         case HttpCheck():
             yield at.child("http", "url"), check.url

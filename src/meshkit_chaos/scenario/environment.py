@@ -66,7 +66,7 @@ class ReadinessCheck(Struct, frozen=True, kw_only=True):
 
 
 class DrainSettings(Struct, frozen=True, kw_only=True):
-    """The request that drains a member before a graceful stop, and the check that draining has finished.
+    """The request that drains a member before a graceful stop, and the check ``until`` that draining has finished.
 
     If ``until`` is None, a successful response to the request is enough.
     """
@@ -105,7 +105,10 @@ class LeaderLease(Struct, frozen=True, kw_only=True):
 
 
 class SimulatedMesh(Struct, frozen=True, kw_only=True):
-    """The timing of a simulated system, in virtual time. With a ``lease``, ``election`` starts when it expires."""
+    """The timing of a simulated cluster: how long a leader ``election`` and a restarted member's ``rejoin`` take.
+
+    Times are virtual. With a leader ``lease``, the election starts when the lease expires.
+    """
 
     election: Duration = Duration(1500 * 10**6)
     rejoin: Duration = Duration(200 * 10**6)
@@ -134,9 +137,9 @@ BINARY_TEMPLATE: Final = re.compile(r"\$\{binary\.([^{}$\s]*)\}")
 
 
 class LeverCommand(Struct, frozen=True, kw_only=True):
-    """The command for one action in an attached environment, and the action that undoes it.
+    """The user's command for one action (lever), such as kill, on a member of a system that is already running.
 
-    ``undo_with`` is None for an action that is itself an undo.
+    ``undo_with`` names the action that undoes it, and is None for an action that is itself an undo.
     """
 
     do: tuple[str, ...]
@@ -144,7 +147,7 @@ class LeverCommand(Struct, frozen=True, kw_only=True):
 
 
 class NamedLeverDescription(Struct, frozen=True, kw_only=True):
-    """A custom action that the user defines with commands.
+    """A custom action (lever) on a member, which the user defines with the commands ``do`` and ``undo``.
 
     ``check`` succeeds while the action is in effect or, without ``undo``, once it is complete. ``simulated`` is its effect in a
     simulated environment, which runs no commands.
@@ -169,7 +172,7 @@ class StateCheck(Struct, frozen=True, kw_only=True):
 
 
 class ObserveSettings(Struct, frozen=True, kw_only=True):
-    """The checks and commands that observe a member's state in an attached environment.
+    """The user's checks and commands that observe a member's state in an already running (attached) system.
 
     ``identity``, ``binary`` and ``configuration`` are commands whose first line of output is the result.
     """
@@ -327,7 +330,7 @@ class EnvironmentDescription(Struct, frozen=True, kw_only=True):
     settings: dict[str, Any] = {}
 
     def settings_as(self, settings_type: type[Settings]) -> Settings:
-        """Return the kind-specific ``settings``, converted to their type."""
+        """Return the ``settings`` that are specific to this kind of environment, converted from plain data to a struct."""
         return cast(Settings, convert(self.settings, settings_type))
 
     @property
@@ -337,7 +340,7 @@ class EnvironmentDescription(Struct, frozen=True, kw_only=True):
 
     @property
     def others(self) -> tuple[ClientDescription | DependencyDescription, ...]:
-        """The clients and dependencies."""
+        """The environment's programs that are not members: its clients and its dependencies."""
         return (*self.clients, *self.dependencies)
 
     @property
@@ -347,11 +350,12 @@ class EnvironmentDescription(Struct, frozen=True, kw_only=True):
 
     @property
     def dependency_names(self) -> tuple[str, ...]:
+        """The names of the services, such as a data store, that the system under test depends on."""
         return tuple(dependency.name for dependency in self.dependencies)
 
     @property
     def graceful_stop_timeout(self) -> Duration:
-        """The longest time that a graceful stop may take: the drain request, the drain itself, and the exit."""
+        """The longest time that stopping a member gracefully may take: the drain request, the drain itself, and the exit."""
         return self.stop_within + (self.drain.within * 2 if self.drain is not None else Duration(0))
 
     def readiness_check_of(self, name: str) -> ReadinessCheck | None:
@@ -360,12 +364,15 @@ class EnvironmentDescription(Struct, frozen=True, kw_only=True):
 
     @property
     def longest_named_lever_timeout(self) -> Duration:
-        """The longest timeout among the custom actions."""
+        """The longest timeout among the environment's user-defined actions (``named_levers``)."""
         return max((lever.within for lever in self.named_levers.values()), default=Duration(0))
 
     @property
     def max_action_duration(self) -> Duration:
-        """The longest time that any action on a target may take, excluding an attached environment's commands."""
+        """The longest time that an action on a member, such as a stop or a start, may take.
+
+        This excludes the user's commands for an already running (attached) system.
+        """
         return self.graceful_stop_timeout + self.longest_named_lever_timeout + self.longest_readiness_timeout
 
     @property
@@ -376,6 +383,6 @@ class EnvironmentDescription(Struct, frozen=True, kw_only=True):
 
 
 def binary_name_of(command: tuple[str, ...]) -> str:
-    """Return the name of the ``${binary.NAME}`` that a command runs, or an empty string for any other program."""
+    """Return NAME if a command's program is the template ``${binary.NAME}``, and an empty string otherwise."""
     found = BINARY_TEMPLATE.fullmatch(command[0]) if command else None
     return found[1] if found is not None else ""

@@ -153,7 +153,7 @@ def _validate_remainder(data: Any, error_paths: list[KeyPath], problems: tuple[P
 def _build_and_lint(
     validated: _ValidatedScenarios, findings: ProblemCollector, context: LintContext
 ) -> tuple[list[ScenarioDraft], tuple[Indicator, ...]]:
-    """Build and lint the valid scenarios and indicators of a file, and return them."""
+    """Build and lint the scenarios and indicators of a file that passed schema validation, and return both."""
     assert validated.text is not None
     at = Location(findings, ())
     measured = build_indicators(

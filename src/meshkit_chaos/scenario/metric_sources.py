@@ -24,10 +24,13 @@ class SecretRef(Struct, frozen=True, kw_only=True):
     file: str = ""
 
     def __str__(self) -> str:
+        """Describe where the secret is read from, without its value."""
         return f"the variable {self.env}" if self.env else f"the file {self.file}"
 
 
 class BasicAuth(Struct, frozen=True, kw_only=True):
+    """The user name and a reference to the password for HTTP basic authentication."""
+
     user: str
     password: SecretRef
 
@@ -53,7 +56,7 @@ class ServerAccess(Struct, frozen=True, kw_only=True):
 
     @property
     def secrets(self) -> dict[str, SecretRef]:
-        """All secret references, keyed by the name of their setting."""
+        """All references to secrets (headers, password, token) for the metrics server, by the name of their setting."""
         found = {f"metrics.headers.{name}": reference for name, reference in self.headers.items()}
         if self.basic is not None:
             found["metrics.password"] = self.basic.password
@@ -100,5 +103,8 @@ class ExternalMetrics(Struct, frozen=True, kw_only=True):
 
     @property
     def sample_lag(self) -> Duration:
-        """The longest time until the sample for an instant has been read: one interval, the lag, and one more poll."""
+        """The longest time until a sample can be read from the external metrics server.
+
+        It is one scrape interval, the server's ``lag``, and one more poll.
+        """
         return self.every * 2 + self.lag

@@ -57,7 +57,10 @@ class FaultStep(Struct, frozen=True, kw_only=True, tag_field="step", tag="fault"
 
     @property
     def wait_conditions(self) -> tuple[tuple[str, UntilStep], ...]:
-        """The step's ``when`` and ``between`` conditions that are set, each with its YAML key."""
+        """The indicator states that the step waits for, each with its YAML key.
+
+        ``when`` is awaited before the injection, and ``between`` before each further member. Unset keys are left out.
+        """
         return tuple(
             (name, condition) for name, condition in (("when", self.when), ("between", self.between)) if condition is not None
         )
@@ -155,7 +158,10 @@ class GuardRail(Struct, frozen=True, kw_only=True):
 
 
 class Rollback(Struct, frozen=True, kw_only=True):
-    """The timeout of the rollback, and the indicators that must be good afterwards, besides the fingerprint."""
+    """The settings for reverting all faults at the end of a run: a timeout, and indicators that must be good afterwards.
+
+    The members' state is always verified as well.
+    """
 
     within: Duration = Duration(30 * 10**9)
     verify: tuple[str, ...] = ()
@@ -205,7 +211,7 @@ class Scenario(Struct, frozen=True, kw_only=True):
 
     @property
     def quiet(self) -> bool:
-        """Whether no step injects a fault, so that the system is only observed."""
+        """Whether the scenario has no step that injects a fault, so that the system is only observed."""
         return not any(map(contains_fault, self.steps))
 
     def indicator(self, name: str) -> Indicator:

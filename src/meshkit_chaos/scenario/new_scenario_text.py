@@ -37,7 +37,10 @@ _TARGET_EXPECTED: Final = "expected role=NAME, not_role=NAME, names=A,B, count=N
 
 
 class ObjectiveSketch(Struct, frozen=True, kw_only=True):
-    """An objective from the command line. ``query`` and ``band`` are None if it uses an existing indicator."""
+    """An objective (SLO) that was given on the command line, for a new scenario.
+
+    ``query`` and its threshold ``band`` are None if the objective uses an existing indicator.
+    """
 
     form: Form
     indicator: str
@@ -47,7 +50,7 @@ class ObjectiveSketch(Struct, frozen=True, kw_only=True):
     phase: str | None = None
 
     def text(self) -> str:
-        """Format the objective as an item of the ``objectives`` list."""
+        """Format the objective as a YAML item of a scenario's ``objectives`` list."""
         rest = f"within: {self.within}" if self.within is not None else f"during: {self.phase}"
         return f"- {{{self.form}: {self.indicator}, {rest}}}"
 
@@ -68,9 +71,9 @@ class ScenarioSketch:
     parameters: Mapping[str, str] = field(default_factory=dict)
 
     def text(self, *, steady_state: bool, spread: bool = False) -> str:
-        """Format the scenario as an item of the ``scenarios`` list.
+        """Format the new scenario as a YAML item of a file's ``scenarios`` list.
 
-        ``steady_state`` and ``spread`` add those keys, for a file whose defaults do not set them.
+        ``steady_state`` and ``spread`` add the keys of those names, for a file whose defaults do not set them.
         """
         hold = f", hold: {self.hold}" if self.hold is not None else ""
         given = ", ".join(f"{key}: {value}" for key, value in self.parameters.items())
@@ -88,7 +91,7 @@ class ScenarioSketch:
         return "\n".join([*lines, *(f"    {objective.text()}" for objective in self.objectives)]) + "\n"
 
     def indicators_yaml(self) -> tuple[str, ...]:
-        """Format each new indicator as an entry of the ``indicators`` mapping."""
+        """Format each indicator that the new scenario introduces as a YAML entry of the file's ``indicators`` mapping."""
         new = {objective.indicator: objective for objective in self.objectives if objective.query is not None}
         return tuple(
             f'{name}:\n  promql: {quote_if_needed(str(objective.query))}\n  good: "{objective.band}"\n'
@@ -141,7 +144,10 @@ def _new_indicator_name(query: str, known: Mapping[str, object]) -> str:
 
 
 def parse_target(texts: Sequence[str]) -> dict[str, str]:
-    """Parse arguments such as ``role=leader`` into target keys with YAML-formatted values. Raises ValueError."""
+    """Parse command-line arguments such as ``role=leader`` into the keys of a fault's target, with YAML values.
+
+    Raises ValueError if one is invalid.
+    """
     target: dict[str, str] = {}
     for text in texts:
         key, equals, value = text.partition("=")
@@ -160,7 +166,7 @@ def parse_target(texts: Sequence[str]) -> dict[str, str]:
 
 
 def _format_target_value(key: str, value: str) -> str:
-    """Validate the value of a target key and format it as YAML. Raises ValueError if it is invalid."""
+    """Validate the value of one key of a fault's target, such as ``count``, and format it as YAML. Raises ValueError."""
     match key:
         case "count":
             if not value.isdecimal() or not 1 <= int(value) <= 1000:

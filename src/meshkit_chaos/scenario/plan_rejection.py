@@ -22,6 +22,7 @@ class PlanRejection(Struct, frozen=True, kw_only=True):
     hint: str = ""
 
     def __str__(self) -> str:
+        """Format the reason why the scenario cannot run, with the step that causes it and the hint."""
         suffix = f" ({self.hint})" if self.hint else ""
         return f"step {self.step}: {self.reason}{suffix}" if self.step else f"{self.reason}{suffix}"
 

@@ -26,7 +26,7 @@ class QueryFacts(Struct, frozen=True, kw_only=True):
     counter: bool
 
     def constant_result_reason(self, band: Band) -> str | None:
-        """Return why the query can never be bad, or never be good, under a threshold. None if it can be both."""
+        """Return why the query can never be bad, or never be good, under the threshold ``band``. None if it can be both."""
         never = promql.explain_never_bad(self.query, band) or promql.explain_never_good(self.query, band)
         return never or self.filters or promql.describe_default_value(self.query)
 

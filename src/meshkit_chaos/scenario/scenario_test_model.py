@@ -30,10 +30,11 @@ BUILT_IN_METRICS: tuple[str, ...] = ("etcd_server_has_leader", "etcd_server_is_l
 
 
 class WorldWindow(Struct, frozen=True, kw_only=True):
-    """A period of virtual time that starts ``begin`` after the event ``mark`` and continues for ``lasting``.
+    """A period of virtual time in a scenario test, in which the simulated system misbehaves.
 
-    If ``lasting`` is None, it continues to the end of the run. ``names`` are the affected metrics, members or probes (empty:
-    all). With ``leased``, the period is extended by what remains of the leader's lease at the first injection.
+    It starts ``begin`` after the event ``mark`` (the injection, the revert or the run's start), and continues for ``lasting``,
+    or to the end of the run if that is None. ``names`` are the affected metrics, members or probes (empty: all). With
+    ``leased``, the period is extended by what remains of the leader's lease at the first injection.
     """
 
     begin: Duration = Duration(0)
@@ -43,7 +44,11 @@ class WorldWindow(Struct, frozen=True, kw_only=True):
     leased: bool = False
 
     def contains(self, now: int, event_times: dict[TimeOrigin, int]) -> bool:
-        """Return whether the window contains the time ``now`` (ns). False if its starting event has not occurred."""
+        """Return whether this period of simulated time contains the time ``now`` (ns).
+
+        ``event_times`` holds the times of the events that periods count from. The result is False until this period's event has
+        occurred.
+        """
         since = event_times.get(self.mark)
         if since is None or now < since + self.begin.ns:
             return False

@@ -31,7 +31,7 @@ _CHECK_MODELS: Final = ("CheckText", "DrainText", "ProbeText", "ReadyText", "Sig
 
 
 def _definition_name(model: str) -> str:
-    """Return the name of a model's JSON Schema definition: its class name without ``Text``."""
+    """Return the name of a model's JSON Schema definition: its class name without the suffix ``Text``."""
     return model.removesuffix("Text")
 
 
@@ -56,7 +56,10 @@ def json_schema(document: DocumentKind) -> dict[str, Any]:
 
 
 def _alternative_keys(model: type[StrictModel]) -> Iterator[tuple[str, tuple[str, ...]]]:
-    """Yield the definition name and keys of each subclass of ``model`` that requires exactly one of several keys."""
+    """Yield each subclass of a YAML model that requires exactly one of several keys, for its ``oneOf`` in JSON Schema.
+
+    Each item is the name of the subclass's schema definition, with those keys.
+    """
     for subclass in model.__subclasses__():
         if keys := getattr(subclass, "ONE_OF", ()):
             yield _definition_name(subclass.__name__), keys
@@ -137,6 +140,9 @@ def _without_null(schema: dict[str, Any]) -> dict[str, Any]:
 
 
 def _allow_single_steps(parallel: dict[str, Any]) -> None:
-    """Change the ``parallel`` schema so that a branch may be a single step, as the loader allows."""
+    """Change the JSON Schema of a ``parallel`` step so that a branch may be one step instead of a list.
+
+    The loader allows both.
+    """
     items = parallel["properties"]["parallel"]["items"]
     parallel["properties"]["parallel"]["items"] = {"anyOf": [items["items"], items]}

@@ -7,7 +7,10 @@ from meshkit_chaos.scenario.environment import EnvironmentDescription
 
 
 def job_of(environment: EnvironmentDescription) -> str:
-    """Return the members' ``job`` label for direct scraping, which scenario tests always use."""
+    """Return the Prometheus ``job`` label of an environment's members when they are scraped directly.
+
+    Scenario tests always use this label.
+    """
     return (environment.metrics.job if environment.metrics is not None else "") or environment.name
 
 

@@ -11,7 +11,10 @@ MAX_STEPS: Final = 2000
 
 
 def count_expanded_steps(steps: tuple[Step, ...]) -> int:
-    """Count the steps of a run with repetitions and ramps expanded. Members targeted one at a time count once."""
+    """Count a scenario's steps once its repetitions and gradual parameter changes (ramps) are expanded.
+
+    A fault that targets members one at a time counts once.
+    """
     total = 0
     for step in steps:
         match step:

@@ -18,9 +18,10 @@ MEMBER_TEMPLATES: Final = ("member.name", "member.index", "member.host", "member
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class TemplateNames:
-    """The names that templates may refer to. A group is None if its names are unknown, and then accepts any name.
+    """The names that ``${…}`` templates in a YAML value may use, in groups such as ports, variables and secrets.
 
-    ``others`` holds the full names for clients and dependencies, such as ``client.load.host``.
+    A group is None if its names are unknown, and then accepts any name. ``others`` holds the full names for clients and
+    dependencies, such as ``client.load.host``.
     """
 
     ports: frozenset[str] | None = None
@@ -34,7 +35,7 @@ class TemplateNames:
 
     @property
     def _groups(self) -> dict[str, frozenset[str] | None]:
-        """The known names in each group, keyed by the group's template prefix."""
+        """The valid ``${…}`` template names in each group, keyed by the group's prefix, such as ``var`` or ``secret``."""
         return {
             "member.port": self.ports,
             "var": self.vars,
@@ -45,12 +46,12 @@ class TemplateNames:
         }
 
     def names(self) -> tuple[str, ...]:
-        """Return the full names of all known templates."""
+        """Return the full name, such as ``var.NAME``, of every ``${…}`` template that is known to be valid."""
         below = (f"{group}.{name}" for group, names in self._groups.items() for name in sorted(names or ()))
         return (*self.member, *below, *sorted(self.others or ()))
 
     def accepts(self, name: str) -> bool:
-        """Return whether a template name is known, or belongs to a group whose names are unknown."""
+        """Return whether ``${name}`` is a valid template. Any name passes in a group whose valid names are unknown."""
         group, _, rest = name.rpartition(".")
         if group in self._groups and self._groups[group] is None:
             return bool(rest)

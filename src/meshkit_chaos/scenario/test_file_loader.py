@@ -88,7 +88,10 @@ def scenarios_under_test(test: ScenarioTest, known: Sequence[Scenario]) -> tuple
 
 
 def _lint_scenario_references(test: ScenarioTest, known: Sequence[Scenario], *, job: str, at: Location) -> None:
-    """Report scenarios, objectives, metrics and probes that a test needs but that do not exist."""
+    """Report scenarios, objectives, metrics and probes that a scenario test refers to but that do not exist.
+
+    ``job`` is the Prometheus ``job`` label of the simulated members.
+    """
     ids = [scenario.id for scenario in known]
     if test.scenario is not None and test.scenario not in ids:
         at.child("scenario").report(
@@ -111,7 +114,10 @@ def _lint_scenario_references(test: ScenarioTest, known: Sequence[Scenario], *, 
 
 
 def _lint_world(world: World, scenarios: Sequence[Scenario], *, job: str, at: Location) -> None:
-    """Report metrics that the scenarios read but the simulation lacks, and unknown names in its time windows."""
+    """Report metrics that the scenarios read but a test's simulated system (``world``) does not export.
+
+    Also report unknown metrics and probes in the periods in which the simulated system misbehaves.
+    """
     exported = {metric_name_of(series.labels) for series in world.series} | set(BUILT_IN_METRICS)
     for selector, indicator in _required_selectors(scenarios):
         if not _is_simulated(selector, world, job):
@@ -148,14 +154,14 @@ _YAML_KEY_BY_FIELD = {
 
 
 def _windows_with_paths(world: World, fields: Iterable[str]) -> Iterator[tuple[tuple[str, ...], WorldWindow]]:
-    """Yield the YAML key path and the value of each time window in the given fields of a world."""
+    """Yield each period of misbehaviour in the named fields of a test's simulated system, with its YAML key path."""
     for field in fields:
         for window in getattr(world, field):
             yield (_YAML_KEY_BY_FIELD[field],), window
 
 
 def _required_selectors(scenarios: Sequence[Scenario]) -> Iterator[tuple[promql.Selector, str]]:
-    """Yield each distinct selector that the simulation must provide, with the name of an indicator that reads it."""
+    """Yield each distinct PromQL selector that a test's simulated system must provide, with an indicator that reads it."""
     seen: set[str] = set()
     for scenario in scenarios:
         for indicator in scenario.indicators:
@@ -216,4 +222,5 @@ def _hint_for_unknown_name(at: Location, name: str, known: Iterable[str]) -> str
 
 
 def metric_name_of(labels: Labels) -> str:
+    """Return the metric name (the ``__name__`` label) of a series."""
     return promql.label(labels, "__name__")

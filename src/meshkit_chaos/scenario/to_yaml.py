@@ -58,12 +58,13 @@ class _NoAliasDumper(yaml.SafeDumper):
     """A YAML dumper that repeats values instead of writing anchors and aliases, which are harder to read."""
 
     def ignore_aliases(self, data: object) -> bool:
+        """Return True, so that PyYAML never writes an anchor or alias."""
         del data
         return True
 
 
 def used_indicators(scenario: Scenario) -> frozenset[str]:
-    """Return the indicators that a scenario refers to, and those whose probes their queries read."""
+    """Return the names of the indicators that a scenario refers to, and of others whose probes their queries read."""
     named = _referenced_indicators(scenario)
     probes = [indicator.name for indicator in scenario.indicators if indicator.probe is not None]
     queries = (promql.parse(indicator.query) for indicator in scenario.indicators if indicator.name in named)
@@ -142,6 +143,7 @@ def _omit_default(default: object, **keys: Any) -> YamlMapping:
 
 
 def _optional_str(value: Duration | Ratio | None) -> str | None:
+    """Format a duration or ratio as a string, and leave None unchanged."""
     return None if value is None else str(value)
 
 
@@ -227,9 +229,11 @@ class _StepDumper:
     """A converter of steps to YAML mappings that counts them, so that it can omit ids that match the default."""
 
     def __init__(self) -> None:
+        """Start counting scenario steps from zero."""
         self._number = 0
 
     def dump_steps(self, steps: tuple[Step, ...]) -> list[YamlMapping]:
+        """Convert scenario steps to the mappings that represent them in YAML."""
         return [self._dump_step(step) for step in steps]
 
     def _dump_step(self, step: Step) -> YamlMapping:
@@ -278,7 +282,7 @@ def _non_default_parameters(step: FaultStep) -> Iterator[tuple[str, Any]]:
 
 
 def _dump_wait_options(step: UntilStep) -> YamlMapping:
-    """Return the ``is``, ``timeout`` and ``or_go_on`` keys of a wait condition, without default values."""
+    """Return the YAML keys ``is``, ``timeout`` and ``or_go_on`` of a wait for an indicator, without default values."""
     keys = _omit_default("good", **{"is": step.state}) | {"timeout": str(step.timeout)}
     return keys | _omit_default(False, or_go_on=step.or_go_on)
 

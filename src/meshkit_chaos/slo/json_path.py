@@ -29,7 +29,7 @@ def value_at(document: Any, path: str) -> Any:
 
 
 def dotted_key_hint(document: Any, path: str) -> str:
-    """Return a hint with the correct spelling if ``path`` fails because a key contains a dot, or an empty string."""
+    """Return a hint on how to write a JSON ``path`` that fails because a key contains a dot, or an empty string."""
     spelt = next(_existing_paths(document, path.split(".")), path).removeprefix(".")
     return "" if spelt == path.removeprefix(".") else f" (a key contains a dot: write {spelt})"
 

@@ -41,7 +41,7 @@ class Indicator(Struct, frozen=True, kw_only=True):
 
     @property
     def measures(self) -> str:
-        """A description of the measured value, for reports."""
+        """A description of what the indicator measures, for reports: its query, or the series that its alert returns."""
         return f"series returned by the alert ({self.query})" if self.alert else self.query
 
 
@@ -91,17 +91,22 @@ class Objective(Struct, frozen=True, kw_only=True):
 
     @property
     def type(self) -> ObjectiveType:
+        """The properties of this objective's type (``converge``, ``recover`` or ``stay``), such as what it measures."""
         return OBJECTIVE_TYPES[self.form]
 
     @property
     def observed_for(self) -> Duration:
-        """How long to observe the indicator after the injection or revert: ``max(within, onset_within) + settle``."""
+        """How long a run must observe the indicator after the injection or revert, to evaluate this objective.
+
+        It is ``max(within, onset_within) + settle``, or zero for an objective without a time limit.
+        """
         if self.within is None:
             return Duration(0)
         return max(self.within, self.onset_within or Duration(0)) + self.settle
 
 
 def _describe_converge(objective: Objective) -> str:
+    """Describe in words a ``converge`` objective, which limits the recovery time after a fault is injected."""
     return (
         f"{objective.indicator} recovers within {objective.within} of {objective.after or 'the first injection'}, and stays "
         f"good for {objective.settle}"
@@ -109,11 +114,13 @@ def _describe_converge(objective: Objective) -> str:
 
 
 def _describe_recover(objective: Objective) -> str:
+    """Describe in words a ``recover`` objective, which limits the recovery time after a fault is reverted."""
     revert = f"the revert of {objective.after}" if objective.after else "the revert"
     return f"{objective.indicator} recovers within {objective.within} of {revert}, and stays good for {objective.settle}"
 
 
 def _describe_stay(objective: Objective) -> str:
+    """Describe in words a ``stay`` objective, which requires an indicator to stay good during a phase of the run."""
     return f"{objective.indicator} stays good during {objective.during} (may be bad for {objective.allowed} of the time)"
 
 

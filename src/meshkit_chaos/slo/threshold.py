@@ -35,7 +35,7 @@ class Band(Struct, frozen=True):
 
     @classmethod
     def parse(cls, text: str) -> Band:
-        """Parse ``== 1`` or ``between 1 and 3``. Raises ValueError with the value and the expected form."""
+        """Parse a threshold such as ``== 1`` or ``between 1 and 3``. Raises ValueError with the value and the expected form."""
         if found := _COMPARISON_PATTERN.fullmatch(text):
             comparison: Comparison = found[1]  # type: ignore[assignment]  # the pattern allows only these six
             return cls(comparison, float(found[2]))
@@ -54,6 +54,7 @@ class Band(Struct, frozen=True):
         return "good" if inside else "bad"
 
     def __str__(self) -> str:
+        """Format the threshold as it is written in YAML, such as ``== 1`` or ``between 1 and 3``."""
         if self.upper is not None:
             return f"between {self.value:g} and {self.upper:g}"
         return f"{self.comparison} {self.value:g}"

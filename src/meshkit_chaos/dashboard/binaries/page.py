@@ -45,7 +45,7 @@ class BuildRow(Struct, frozen=True, kw_only=True):
 
 
 class BinarySection(Struct, frozen=True, kw_only=True):
-    """The page section for one binary: a summary, a size chart and a table of builds.
+    """The dashboard section for one deployed binary: a summary, a size chart and a table of builds.
 
     ``number`` makes the HTML ids on the page unique.
     """

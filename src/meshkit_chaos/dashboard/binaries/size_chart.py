@@ -116,7 +116,7 @@ def _draw_step(
 
 
 def _draw_level(x: float, width: float, y: float, tone: VerdictName) -> Markup:
-    """Draw the horizontal bar that marks the size of one build."""
+    """Draw the horizontal bar that marks one build's binary size in the SVG size chart, in the colour of ``tone``."""
     return svg.rect(x, width, y=y - 2, height=4, class_=f"mark {tone} block")
 
 

@@ -60,11 +60,14 @@ class GateDecider:
         self.traffic = traffic or RenderTracker()
 
     def wrap_reader(self, reader: HistoryReader) -> HistoryReader:
-        """Return the history reader with which to compute the decision."""
+        """Return the history reader unchanged. A subclass wraps it, to slow down the computation of the gate's decision."""
         return reader
 
     def answer(self, inputs: object, compute: Callable[[], Decision | None]) -> DecisionSnapshot:
-        """Compute the gate's decision immediately and return it as up to date."""
+        """Compute the release gate's decision immediately with ``compute``, and return it marked as up to date.
+
+        ``inputs`` is ignored, because nothing is cached.
+        """
         del inputs
         return DecisionSnapshot(decision=compute())
 
@@ -215,6 +218,7 @@ class RenderTracker:
             return len(self._threads)
 
     def _add_current_thread(self) -> None:
+        """Mark the current thread as rendering a page."""
         with self._idle:
             self._threads.add(threading.get_ident())
 
@@ -238,6 +242,7 @@ class YieldingReader(HistoryReader):
         self._reader, self._pause = reader, pause
 
     def results(self, query: ResultQuery) -> tuple[PastScenario, ...]:
+        """Return the results that match a query, reading a few scenarios at a time and pausing before each batch."""
         names = query.scenarios
         if len(names) <= SCENARIOS_PER_QUERY:
             self._pause()
@@ -246,13 +251,16 @@ class YieldingReader(HistoryReader):
         return newest_of_each((one for batch in batches for one in self.results(structs.replace(query, scenarios=batch))), None)
 
     def known(self) -> tuple[PastScenario, ...]:
+        """Pause for pages that are being rendered, and then return the newest result of each scenario."""
         self._pause()
         return self._reader.known()
 
     def invocations(self, *, since: int | None = None, before: int | None = None) -> tuple[PastInvocation, ...]:
+        """Pause for pages that are being rendered, and then return the invocations in a time range."""
         self._pause()
         return self._reader.invocations(since=since, before=before)
 
     def pruned_failures(self) -> tuple[PastScenario, ...]:
+        """Pause for pages that are being rendered, and then return the failed results whose evidence was pruned."""
         self._pause()
         return self._reader.pruned_failures()

@@ -29,7 +29,10 @@ class HistoryVersions:
         self._changes: deque[frozenset[str] | None] = deque(maxlen=_MAX_VERSIONS)
 
     def now(self) -> int:
-        """Return the current version. Anything that is read after this call is at least as new."""
+        """Return the history's current version number, first incrementing it if any invocation has changed.
+
+        Anything that is read from the history after this call is at least as new.
+        """
         state = self._state()
         with self._lock:
             if self._moment is None or state != self._last_state:

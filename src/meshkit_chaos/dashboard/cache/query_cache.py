@@ -63,6 +63,7 @@ class CachedReader(OverviewReader):
         self._built: InvocationCache[DeployedExecutable] = InvocationCache(versions, capacity=_MAX_BINARIES)
 
     def known(self) -> tuple[PastScenario, ...]:
+        """Return the newest result of each scenario, from the cache where possible."""
         known: tuple[PastScenario, ...] = self._known.answer("", self._reader.known, self._update_known)
         return known
 
@@ -76,19 +77,23 @@ class CachedReader(OverviewReader):
         return None if found is None else tuple(sorted(found, key=lambda one: one.scenario))
 
     def newest(self, count: int, *, before: int | None = None) -> tuple[PastInvocation, ...]:
+        """Return the ``count`` newest invocations, optionally before a timestamp, from the cache where possible."""
         invocations: tuple[PastInvocation, ...] = self._newest.answer(
             (count, before), lambda: self._reader.newest(count, before=before)
         )
         return invocations
 
     def invocation_times(self) -> tuple[int, ...]:
+        """Return the start times of all invocations, from the cache where possible."""
         instants: tuple[int, ...] = self._instants.answer("", self._reader.invocation_times)
         return instants
 
     def cells(self, invocations: Sequence[str]) -> tuple[ResultCell, ...]:
+        """Return a summary of each scenario result in these invocations, from the cache where possible."""
         return tuple(self._cells.get_or_load(invocations, self._reader.cells))
 
     def executables(self, invocations: Sequence[str]) -> tuple[DeployedExecutable, ...]:
+        """Return the binaries that these invocations deployed, newest first, from the cache where possible."""
         found = self._built.get_or_load(invocations, self._reader.executables)
         return tuple(sorted(found, key=lambda one: (one.at, one.invocation, one.name), reverse=True))
 
@@ -116,12 +121,15 @@ class CachedReader(OverviewReader):
         return {name: entry[1] if entry is not None else () for name, entry in found.items()}
 
     def invocations(self, *, since: int | None = None, before: int | None = None) -> tuple[PastInvocation, ...]:
+        """Return the invocations in a time range, without caching."""
         return self._reader.invocations(since=since, before=before)
 
     def pruned_failures(self) -> tuple[PastScenario, ...]:
+        """Return the failed results whose evidence was pruned, without caching."""
         return self._reader.pruned_failures()
 
     def results_without_runs(self, invocation: str) -> tuple[PastScenario, ...]:
+        """Return an invocation's scenario results without their individual runs, from the cache where possible."""
         heads: tuple[PastScenario, ...] = self._heads.answer(
             invocation, lambda: self._reader.results_without_runs(invocation), _keep_unless_changed(invocation)
         )
@@ -135,6 +143,7 @@ class CachedReader(OverviewReader):
         return found
 
     def invocation_of_run(self, run: str) -> str | None:
+        """Return the id of the invocation that contains a run, or None, without caching."""
         return self._reader.invocation_of_run(run)
 
 

@@ -129,7 +129,10 @@ def gehan_scores(spans: Sequence[TimeInterval]) -> list[float]:
 
 
 def _count_unbounded_above(lower_bounds: Sequence[int], end: int) -> int:
-    """Count the times without an upper bound that are certainly longer than a time that ended at ``end``."""
+    """Count the recovery times without an upper bound that are certainly longer than a time of at most ``end``.
+
+    ``lower_bounds`` holds their lower bounds, sorted.
+    """
     return len(lower_bounds) - bisect_left(lower_bounds, end)
 
 
@@ -143,7 +146,11 @@ def slowdown_p_value(old: Sequence[TimeInterval], new: Sequence[TimeInterval]) -
 
 
 def _failures_p_value(failed: Sequence[float], position: int, deviation: float) -> float:
-    """Compare the failures before and after a position with Fisher's exact test, in the observed direction."""
+    """Return the p-value of Fisher's exact test for a change in the failure rate at a position in a series of runs.
+
+    ``failed`` is 1 for each failed run. The test is one-sided: a positive ``deviation`` tests for an increase, and any other
+    for a decrease.
+    """
     sides = (round(sum(failed[:position])), position), (round(sum(failed[position:])), len(failed) - position)
     old, new = sides if deviation > 0 else sides[::-1]
     return fisher_p_value(old_failures=old[0], old_runs=old[1], new_failures=new[0], new_runs=new[1])
@@ -156,9 +163,10 @@ def _bonferroni_correction(scores: Sequence[float], tests: int, p: float) -> flo
 
 
 def _exact_correction(scores: Sequence[float], tests: int, p: float) -> float:
-    """Correct a failure-rate p-value exactly for all positions, or by Bonferroni if the series is too long.
+    """Correct the smallest p-value of a change in the failure rate for having tested every position in the series.
 
-    It allows a change between any two runs, because a failure may end a nightly run early.
+    The correction is exact, or Bonferroni's if the series is too long. The exact one allows a change between any two runs,
+    because a failure may end a nightly run early.
     """
     bound = _bonferroni_correction(scores, tests, p)
     exact = exact_series_p_value(len(scores), round(sum(scores)), p, min_side=MIN_SEGMENT_RUNS) if p < 1 else None
@@ -189,9 +197,9 @@ def _find_change_points(
 def _split_recursively(
     start: int, end: int, scorer: Scorer, test: _PValueTest, allowed: Sequence[int], level: float, correction: _Correction
 ) -> list[int]:
-    """Return the positions of the significant changes between ``start`` and ``end``, in order.
+    """Return the positions at which a series of runs changes significantly between ``start`` and ``end``, in order.
 
-    A permanent step is tried first, and then a temporary episode.
+    A permanent step is tried first, and then a temporary change that later reverts. Each resulting part is searched again.
     """
     offsets = [position - start for position in _allowed_between(allowed, start, end)]
     if not offsets:
@@ -210,7 +218,10 @@ def _split_recursively(
 
 
 def _refine_position(scorer: Scorer, allowed: Sequence[int], *, start: int, end: int) -> int:
-    """Return the best position for a change between its neighbours, which were unknown when it was found."""
+    """Return the position between ``start`` and ``end`` at which the runs before and after differ most.
+
+    This refines a change point once its neighbouring change points, ``start`` and ``end``, are known.
+    """
     scores = scorer(start, end)
     sums = (0.0, *accumulate(scores))
 
@@ -223,17 +234,17 @@ def _refine_position(scorer: Scorer, allowed: Sequence[int], *, start: int, end:
 
 
 def _allowed_between(allowed: Sequence[int], start: int, end: int) -> Sequence[int]:
-    """Return the allowed positions that leave enough runs on both sides between ``start`` and ``end``."""
+    """Return the candidate change point positions that leave enough runs on both sides between ``start`` and ``end``."""
     return allowed[bisect_left(allowed, start + MIN_SEGMENT_RUNS) : bisect_right(allowed, end - MIN_SEGMENT_RUNS)]
 
 
 def _step_candidates(positions: Sequence[int]) -> list[_Segment]:
-    """Return one candidate segment for each position, from that position to the end of the series."""
+    """Return the segments of runs to test for a permanent change: from each position to the end of the series."""
     return [(position, sys.maxsize) for position in positions]
 
 
 def _episode_candidates(positions: Sequence[int]) -> list[_Segment]:
-    """Return the candidate segments between pairs of positions that contain enough runs.
+    """Return the segments of runs to test for a temporary change: between any two positions that are far enough apart.
 
     If there are very many positions, only a sample of them is used.
     """
@@ -301,9 +312,10 @@ def score_sum_p_value(scores: Sequence[float], position: int, deviation: float) 
 
 
 def _minimize_log_bound(values: _ScoreCounts, target: float, *, drawn: int, rest: int) -> float:
-    """Minimize sum(log(1 + exp(t a + s))) - t u - s m, which is convex in t and s, by Newton's method.
+    """Minimize the logarithm of a Chernoff-style bound on the p-value of a rank sum, by Newton's method.
 
-    ``values`` holds the scores a, ``target`` is u and ``drawn`` is m. Return the lowest value found.
+    The function is sum(log(1 + exp(t a + s))) - t u - s m, which is convex in t and s. ``values`` holds the scores a,
+    ``target`` is u and ``drawn`` is m. Return the lowest value found.
     """
     t, s = 0.0, log(drawn / rest)
     best = _log_bound(values, target, drawn, t, s)
@@ -325,7 +337,11 @@ def _minimize_log_bound(values: _ScoreCounts, target: float, *, drawn: int, rest
 
 
 def _log_bound(values: _ScoreCounts, target: float, drawn: int, t: float, s: float) -> float:
-    """Evaluate the logarithm of the tail bound, sum(log(1 + exp(t a + s))) - t u - s m. It is infinite if t < 0."""
+    """Evaluate the logarithm of an upper bound on the probability that ``drawn`` random scores sum to ``target`` or more.
+
+    The formula is sum(log(1 + exp(t a + s))) - t u - s m, for the scores a in ``values``, u = ``target`` and m = ``drawn``. It
+    is infinite if t < 0.
+    """
     if t < 0:
         return inf
     exponents = [(t * one + s, frequency) for one, frequency in values]
@@ -337,7 +353,10 @@ def _log_bound(values: _ScoreCounts, target: float, drawn: int, t: float, s: flo
 
 
 def _newton_step(values: _ScoreCounts, target: float, drawn: int, t: float, s: float) -> tuple[float, float]:
-    """Return the Newton step in t and s towards the minimum of the logarithmic tail bound."""
+    """Return one Newton step in the parameters t and s towards the tightest upper bound on a rank sum's p-value.
+
+    The function to minimize is ``_log_bound``.
+    """
     down_t, down_s, tt, ts, ss = target, float(drawn), 0.0, 0.0, 0.0
     for score, frequency in values:
         exponent = t * score + s

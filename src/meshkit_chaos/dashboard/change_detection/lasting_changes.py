@@ -54,14 +54,14 @@ class RunWithResult(NamedTuple):
 
 
 class LastingChange(Struct, frozen=True, kw_only=True):
-    """A lasting change or gradual drift in a scenario's times or failure rate on one branch.
+    """A lasting change or gradual drift in a scenario's recovery times or failure rate on one branch.
 
     ``objective`` names the objective whose times changed, and is empty for a change in the failure rate. ``marks`` holds the
-    first run after each step, with a label, and ``since`` is the day of the first step.
+    first run after each step, with a label for the chart, and ``since`` is the day of the first step.
 
     ``last`` and ``first`` describe the builds just before and just after the change, and ``between`` holds their invocations.
-    ``builds`` lists the suspects in order, and ``compare`` links to a comparison of the commits. ``besides`` describes what
-    else changed at the same time, in which case no build is a suspect.
+    ``builds`` lists, in order, the builds that may have introduced the change, and ``compare`` links to a comparison of the
+    commits. ``besides`` describes what else changed at the same time, in which case no build is blamed.
     """
 
     objective: str
@@ -130,16 +130,17 @@ def find_lasting_changes(runs: Sequence[RunWithResult], *, compare: str = "") ->
 
 
 def _main_series(series: Sequence[tuple[str, list[RunWithResult]]]) -> tuple[str, list[RunWithResult]]:
-    """Return the series of runs that the page mentions if nothing changed.
+    """Choose which series of a scenario's runs the dashboard describes when it reports that nothing changed.
 
-    This is the series of the branch with the most runs, in its newest injection window.
+    There is one series for each branch and injection window (the range of possible injection times). The choice is the newest
+    series of the branch with the most runs.
     """
     runs = Counter[str]()
     for branch, group in series:
         runs[branch] += len(group)
 
     def priority(candidate: tuple[str, list[RunWithResult]]) -> tuple[int, bool, int]:
-        """Return a sort key that prefers the branch with the most runs, then unforced offsets, then newer runs."""
+        """Return a sort key for a series of runs: most runs on its branch, then no fixed injection time, then newest."""
         newest = candidate[1][-1]
         return runs[candidate[0]], injection_window(newest.run) != FIXED_OFFSET, newest.result.at
 
@@ -258,7 +259,10 @@ def _build_lasting_change(
     marks: tuple[tuple[str, str], ...],
     compare: str,
 ) -> LastingChange:
-    """Build a lasting change, with its suspect builds, from one change point or from the steps of a drift."""
+    """Build the description of a lasting change in a scenario's results, with the builds that may have introduced it.
+
+    ``points`` holds one change point, or the steps of a gradual drift. ``compare`` is a URL template for comparing two commits.
+    """
     first, last = points[0], points[-1]
     after = runs[last.latest].result
     before = runs[first.earliest - 1].result
@@ -299,12 +303,12 @@ def _format_time_and_build(result: PastScenario) -> str:
 
 
 def describe_no_suspect(changed: Sequence[str]) -> str:
-    """Return a sentence that lists what changed besides the build, and states that no build is a suspect."""
+    """Return a sentence that blames no build for a change in results, because the listed settings changed at the same time."""
     return f"no suspect build: {format_list(changed)} changed at the same time"
 
 
 def describe_suspects(change: LastingChange) -> str:
-    """Return a sentence that names the suspect builds of a change. A gradual drift has none."""
+    """Return a sentence that names the builds that may have introduced a lasting change. A gradual drift has none."""
     if change.besides:
         return describe_no_suspect(change.besides)
     if not change.builds:
@@ -315,9 +319,9 @@ def describe_suspects(change: LastingChange) -> str:
 
 
 def describe_untested_offsets(runs: Iterable[tuple[str, PastRun]]) -> str:
-    """Return a warning that the runs try too few injection offsets to catch timing-dependent failures.
+    """Return a warning if the runs inject faults at too few different times to catch timing-dependent failures.
 
-    ``runs`` holds pairs of an invocation id and a run. The result is empty if nightly runs inject often enough.
+    ``runs`` holds pairs of an invocation id and a run. The result is empty if nightly runs try enough injection times.
     """
     injected = [(invocation, run) for invocation, run in runs if run.faults]
     if not injected:

@@ -42,9 +42,10 @@ Result = TypeVar("Result", bound=HasVerdict)
 
 
 class FailureExplanation(Struct, frozen=True, kw_only=True):
-    """The likely cause of a failure, as display text.
+    """The likely origin of a scenario's failure, as text for the dashboard.
 
-    ``suspicion`` names the suspect builds, ``change`` describes what changed and when, and ``compare`` links to the commits.
+    ``suspicion`` names the builds that may have introduced it, ``change`` describes what changed and when, and ``compare``
+    links to the commits.
     """
 
     suspicion: str

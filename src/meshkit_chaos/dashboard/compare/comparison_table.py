@@ -26,10 +26,10 @@ _ROW_BYTES: Final = 590
 
 
 class ComparisonSide(Struct, frozen=True, kw_only=True):
-    """The "before" or "after" side of a comparison row: a verdict, a time and a note.
+    """The "before" or "after" side of a row on the dashboard's Compare page: a verdict, a recovery time and a remark.
 
     If ``verdict`` is None, the side summarizes several results and ``more`` holds their failure rate. Otherwise ``more`` is a
-    note on the verdict, for example that it does not count.
+    remark on the verdict, for example that it does not count.
     """
 
     verdict: VerdictName | None
@@ -147,7 +147,10 @@ def _truncate_rows(table: ComparisonTable, max_bytes: int) -> ComparisonTable:
 
 
 def _with_run_verdicts(diff: ObjectiveDifference, before: ResultAndRun, after: ResultAndRun) -> ObjectiveDifference:
-    """Return the difference with the verdicts of the two runs, instead of the verdicts of their whole results."""
+    """Return the comparison of one objective with the verdicts that it had in the two compared runs.
+
+    They replace the verdicts of the whole scenario results, which may cover several runs.
+    """
     if not diff.objective:
         return diff
     sides = []
@@ -199,7 +202,7 @@ def _link_to_invocation(results: InvocationResults | None, *, here: str) -> str:
 
 
 def _format_side(side: Side | None) -> ComparisonSide | None:
-    """Convert one side of a difference into its displayed verdict, time and note."""
+    """Convert the "before" or "after" side of an objective's comparison to the verdict, time and remark to display."""
     if side is None:
         return None
     took = format_measured_time(side.lo, side.hi) if side.lo is not None else ""

@@ -75,7 +75,11 @@ def render_compare_page(sources: DataSources, here: str, parameters: Mapping[str
 def _default_comparisons(
     sources: DataSources, here: str, invocations: Sequence[PastInvocation], all_releases: Sequence[Release]
 ) -> tuple[ComparisonTable, ...]:
-    """Build the comparisons shown when none is requested. Only builds on the newest build's branch are compared."""
+    """Build the tables that the Compare page shows by default.
+
+    They compare the newest build with the previous and the last passing build on its branch, and the newest release with
+    earlier releases.
+    """
     newest, on_branch = invocations[0] if invocations else None, _on_newest_branch(invocations)
     previous = _find_previous_build(invocations, on_branch)
     first = compare_invocations("The newest build and the previous build", *_load_pair(sources, previous, newest), here=here)
@@ -107,9 +111,10 @@ def _load_pair(
 def _compare_with_last_pass(
     sources: DataSources, here: str, invocations: Sequence[PastInvocation], *, shown: PastInvocation | None
 ) -> tuple[ComparisonTable, ...]:
-    """Compare the newest nightly run with the last one that passed.
+    """Build the table that compares the newest nightly run with the last one that passed.
 
-    The comparison is only a note if the newest run passed, none passed, or the last pass is the invocation already ``shown``.
+    The table has only an explanatory sentence if the newest run passed, none passed, or the last pass is the invocation
+    ``shown``, which the page already compares.
     """
     title = "The newest nightly run and the last one that passed"
     if not invocations:

@@ -109,9 +109,9 @@ def _build_row(scenario: str, old: Sequence[ResultCell], new: Sequence[ResultCel
 
 
 def _with_same_window(old: Sequence[ResultCell], new: Sequence[ResultCell]) -> tuple[list[ResultCell], list[ResultCell]]:
-    """Keep only the old and new results that have the same injection window as the newest new result.
+    """Keep only the old and new results that used the same range of fault injection times as the newest new result.
 
-    The same build may behave differently at other injection offsets.
+    The same build may behave differently when the fault is injected at other times.
     """
     window = max(((cell.at, cell.window) for cell in new), default=(0, 0))[1]
     first, second = ([cell for cell in cells if cell.window == window] for cells in (old, new))
@@ -119,7 +119,7 @@ def _with_same_window(old: Sequence[ResultCell], new: Sequence[ResultCell]) -> t
 
 
 def _describe_no_difference(comparable: Sequence[ResultCell]) -> str:
-    """Return the text for a row without a difference, which depends on whether any results were comparable."""
+    """Return the text for a scenario that does not differ between two releases: not significant, or not comparable."""
     return "no significant difference" if comparable else "not compared, because the injection offsets differ"
 
 
@@ -135,7 +135,7 @@ def _time_intervals(cells: Iterable[ResultCell], objective: str) -> tuple[TimeIn
 
 
 def _summarize_side(cells: Sequence[ResultCell], spans: Sequence[TimeInterval]) -> ComparisonSide | None:
-    """Summarize one release's results as a median time and a failure rate, or return None if there are none."""
+    """Summarize one release's results as a median recovery time and a failure rate, or return None if there are none."""
     if not cells:
         return None
     return ComparisonSide(
@@ -144,12 +144,14 @@ def _summarize_side(cells: Sequence[ResultCell], spans: Sequence[TimeInterval]) 
 
 
 def _describe_median(spans: Sequence[TimeInterval]) -> str:
+    """Format the median of the recovery times, or state that no time was measured."""
     if not spans:
         return "no time measured"
     return f"median {format_median_time(spans)}"
 
 
 def _count_failures(cells: Iterable[ResultCell]) -> int:
+    """Count the scenario results whose verdict is ``fail``."""
     return sum(one.verdict == "fail" for one in cells)
 
 
@@ -167,7 +169,7 @@ def _describe_failure_change(old: Sequence[ResultCell], new: Sequence[ResultCell
 
 
 def _describe_time_change(old: Sequence[TimeInterval], new: Sequence[TimeInterval], *, level: float) -> str:
-    """Describe a significant difference in the times, or return an empty string if there is none."""
+    """Describe a statistically significant change from old to new recovery times, or return "" if there is none."""
     slower = slowdown_p_value(old, new) <= level
     if not slower and slowdown_p_value(new, old) > level:
         return ""

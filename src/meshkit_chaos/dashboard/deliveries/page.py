@@ -130,6 +130,7 @@ def build_deliveries_page(sent: Sequence[Delivery], *, part: int = 1) -> Deliver
 
 
 def build_delivery_rows(deliveries: Iterable[Delivery]) -> tuple[DeliveryRow, ...]:
+    """Build a dashboard table row for each notification delivery."""
     return tuple(_build_row(one) for one in deliveries)
 
 
@@ -163,6 +164,7 @@ def _overall_tone(deliveries: Sequence[Delivery]) -> VerdictName:
 
 
 def _is_awaiting_retry(delivery: Delivery) -> bool:
+    """Return whether a notification has had a failed send attempt and is waiting for the next one."""
     return delivery.display_state == "pending" and delivery.attempts > 0
 
 

@@ -30,10 +30,10 @@ _YEAR_10000_NS: Final = 253_402_300_800 * 10**9
 
 
 class LogEntryRow(Struct, frozen=True, kw_only=True):
-    """A table row for one entry of the gate log.
+    """A dashboard table row for one entry of the release gate's audit log.
 
-    ``findings`` holds a name, a code and a sentence for each item that was not a plain pass. ``overrides`` describes whether
-    each override was used.
+    ``findings`` holds a name, a code and a sentence for each checked scenario or requirement that was not a plain pass.
+    ``overrides`` describes whether each override was used.
     """
 
     seq: int
@@ -183,13 +183,13 @@ def build_entry_row(entry: LogEntry) -> LogEntryRow:
 
 
 def _is_plain_pass(item: Mapping[str, Any]) -> bool:
-    """Return whether an item of a decision met its requirement without an override."""
+    """Return whether one checked scenario or requirement in a logged gate decision passed without an override."""
     code = item.get("code")
     return isinstance(code, str) and code in PASSING_CODES and code != "waived"
 
 
 def _format_finding(item: Mapping[str, Any]) -> tuple[str, str, str]:
-    """Return the name, code and sentence of a decision item as display text."""
+    """Return the name, result code and explanation of one checked scenario or requirement in a logged gate decision."""
     name = item.get("scenario") or f"requirement {item.get('requirement')}"
     return _sanitize(name), _sanitize(item.get("code")), _sanitize(item.get("sentence"))
 
@@ -201,6 +201,7 @@ def _describe_override_use(use: Mapping[str, Any]) -> str:
 
 
 def _is_gate_open(entry: LogEntry) -> bool:
+    """Return whether an audit log entry records that the release gate let the build pass."""
     return entry.body.get("open") is True
 
 
@@ -220,4 +221,5 @@ def _sanitize(value: object) -> str:
 
 
 def _dict_or_empty(value: object) -> dict[Any, Any]:
+    """Return the value if it is a dict, and otherwise an empty dict."""
     return value if isinstance(value, dict) else {}

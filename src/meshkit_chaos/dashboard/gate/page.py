@@ -28,7 +28,7 @@ MAX_ITEMS: Final = 90
 
 
 class ComparisonRow(Struct, frozen=True, kw_only=True):
-    """A table row that compares one objective with an earlier release.
+    """A row on the Gate page that statistically compares one objective of the newest build with an earlier release.
 
     ``power`` is the probability that a regression would have been detected.
     """
@@ -45,7 +45,7 @@ class ComparisonRow(Struct, frozen=True, kw_only=True):
 
 
 class DecisionItemRow(Struct, frozen=True, kw_only=True):
-    """A table row for one item of the gate's decision, such as a scenario under one requirement.
+    """A table row for one check in the release gate's decision, such as one scenario under one requirement.
 
     ``story`` holds labelled details: since when it fails, the last good build, and what would open the gate.
     """
@@ -123,7 +123,7 @@ def build_gate_page(
 
 
 def _collect_notes(decision: Decision) -> tuple[str, ...]:
-    """Return the decision's notes, preceded by a notice if some of its items are not shown."""
+    """Return the remarks of a release gate decision, preceded by a notice if the page omits some of its checks."""
     omitted = len(decision.items) - MAX_ITEMS
     notice = (f"{omitted} more are not shown; `meshkit-chaos gate check` lists all of them",) if omitted > 0 else ()
     return (*notice, *(one_line(note) for note in decision.notes))
@@ -142,7 +142,10 @@ def find_waived_scenarios(entries: Sequence[LogEntry]) -> frozenset[tuple[str, s
 
 
 def _build_item_row(item: Item, *, here: str, known: AbstractSet[str]) -> DecisionItemRow:
-    """Build the table row for one item of the gate's decision, linking to its scenario if that is ``known``."""
+    """Build the table row for one check in the release gate's decision, such as one scenario under one requirement.
+
+    The row links to its scenario if that is in ``with_page``, the scenarios that have a dashboard page.
+    """
     tone: VerdictName = "fail" if item.code in FAILURE_CODES else "inconclusive"
     if item.code in PASSING_CODES:
         tone = "invalid" if item.code == "waived" else "pass"

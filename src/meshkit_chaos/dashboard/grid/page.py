@@ -27,9 +27,9 @@ _MAX_DIGITS: Final = len(str(paths.MAX_TIMESTAMP))
 
 
 class GridLinks(Struct, frozen=True, kw_only=True):
-    """The pagination links of a Grid page. A link is empty if there is no such page.
+    """The pagination links of a Grid page (results by scenario and nightly run). A link is empty if there is no such page.
 
-    ``parts`` holds, for each part, its link, its number and whether it is the current page.
+    ``parts`` holds, for each page of rows, its link, its number and whether it is the current page.
     """
 
     older: str = ""
@@ -40,7 +40,10 @@ class GridLinks(Struct, frozen=True, kw_only=True):
 
 
 def render_grid_page(sources: DataSources, here: str, parameters: Mapping[str, str]) -> str:
-    """Render the requested Grid page as HTML, falling back to the newest nightly runs if it does not exist."""
+    """Render the Grid page (results by scenario and nightly run) that the query parameters select, as HTML.
+
+    If there is no such page, the newest nightly runs are shown.
+    """
     query = parameters.get("q", "")[:MAX_QUERY_LENGTH]
     html = _render_part(
         sources, here, _parse_int_parameter(parameters, "before"), _parse_int_parameter(parameters, "part") or 1, query
@@ -49,7 +52,7 @@ def render_grid_page(sources: DataSources, here: str, parameters: Mapping[str, s
 
 
 def render_grid_subpage(sources: DataSources, here: str, name: str, parameters: Mapping[str, str]) -> str | None:
-    """Render the page with this file name in the ``grid`` directory, or return None if there is none."""
+    """Render a further page of the results grid, given its file name in the ``grid`` directory, or return None if none."""
     del parameters
     parsed = paths.parse_grid_name(name)
     return None if parsed is None else _render_part(sources, here, *parsed, "")
@@ -65,9 +68,9 @@ def render_all_grid_subpages(sources: DataSources) -> Iterator[tuple[str, str]]:
 
 
 def _render_part(sources: DataSources, here: str, before: int | None, part: int, query: str) -> str | None:
-    """Render one part of the grid of nightly runs before a timestamp, or return None if there is no such page.
+    """Render the grid of results for the nightly runs before a timestamp, or return None if there is no such page.
 
-    Only rows that contain all words of ``query`` are included.
+    ``part`` selects a page of rows. Only rows that contain all words of ``query`` are included.
     """
     span = find_page_span(sources.reader.invocation_times(), before, count=GRID_COLUMNS)
     invocations = sources.reader.newest(span.size, before=before)

@@ -125,9 +125,9 @@ def build_grid(
 ) -> Grid:
     """Build one page of the table of scenarios by nightly run, with failing scenarios first.
 
-    ``known`` holds the newest result of every scenario, for its title and owner. ``here`` is the path of the page that links
-    are relative to. ``waived`` holds the commits and scenarios whose failures the gate waived. ``part`` selects the page of
-    rows, and only rows that contain all words of ``query`` are included.
+    ``known`` holds the newest result of every scenario, for its title and owner. ``page_path`` is the path of the page that
+    links are relative to. ``waived`` holds the commits and scenarios whose failures the gate waived. ``part`` selects the page
+    of rows, and only rows that contain all words of ``query`` are included.
     """
     names = {one.scenario: one for one in known}
     cells_by_scenario: dict[str, dict[int, list[ResultCell]]] = {name: {} for night in nights for name in night.announced}
@@ -201,6 +201,7 @@ def _cell_status(results: Sequence[ResultCell]) -> CellStatus:
 
 
 def _worst_result(results: Sequence[ResultCell]) -> ResultCell:
+    """Return the result with the worst verdict, from at least one result."""
     return results[0] if len(results) == 1 else min(results, key=lambda cell: URGENCY[cell.verdict])
 
 

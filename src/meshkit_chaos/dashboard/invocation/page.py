@@ -122,6 +122,7 @@ def _estimate_section_bytes(result: PastScenario) -> int:
 
 
 def _build_scenario_section(result: PastScenario, *, here: str) -> ScenarioSection:
+    """Build the section that shows one scenario's result and runs on the dashboard page of an invocation."""
     return ScenarioSection(
         anchor=paths.scenario_anchor(result.scenario),
         scenario=result.scenario,
@@ -136,6 +137,7 @@ def _build_scenario_section(result: PastScenario, *, here: str) -> ScenarioSecti
 
 
 def _build_run_row(run: PastRun, *, here: str) -> RunRow:
+    """Build the row that shows one run and its objectives on the dashboard page of an invocation."""
     return RunRow(
         run=run.run,
         href=paths.relative(paths.run_page(run.run), here=here),
@@ -149,6 +151,7 @@ def _build_run_row(run: PastRun, *, here: str) -> RunRow:
 
 
 def _build_objective_row(objective: PastObjective) -> ObjectiveRow:
+    """Build the dashboard row for one objective of a run, with its verdict, recovery time and limit."""
     took = ""
     if objective.lo is not None:
         took = format_measured_time(objective.lo, objective.hi)

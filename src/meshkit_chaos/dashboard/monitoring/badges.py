@@ -70,7 +70,7 @@ def render_module_badge(readiness: Readiness, module: str) -> str:
 
 
 def _status_label(cell: ReadinessCell) -> str:
-    """Return the lower-case display name of a cell's status."""
+    """Return the lower-case display name of a module's readiness status in a release, such as "passes" or "stale"."""
     return STATUS_LABELS[cell.status].lower()
 
 

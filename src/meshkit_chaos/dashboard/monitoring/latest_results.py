@@ -76,9 +76,10 @@ def load_latest_results(reader: OverviewReader, invocations: Sequence[PastInvoca
 def _build_status(
     name: str, known: PastScenario | None, result: PastScenario | None, passed: int | None, *, lost: bool
 ) -> Latest:
-    """Build the current status of one scenario from its deciding ``result`` and the time of its last pass.
+    """Build the current status of one scenario from the ``result`` that determines it and the time of its last pass.
 
-    ``lost`` is true if the newest invocation that scheduled the scenario left no result.
+    ``latest`` is its newest result, valid or not. ``lost`` is true if the newest invocation that scheduled the scenario left no
+    result.
     """
     newest = result or known
     return Latest(

@@ -174,6 +174,7 @@ def _release_families(readiness: Readiness) -> Iterable[_Family]:
 
 
 def _count_missed(nights: Sequence[NightColumn]) -> int:
+    """Count the scheduled nightly runs that did not take place."""
     return sum(night.missing for night in nights)
 
 
@@ -189,6 +190,7 @@ def _format_labels(labels: dict[str, str]) -> str:
 
 
 def _escape_label_value(value: str) -> str:
+    """Escape backslashes, line breaks and quotes in a Prometheus label value, and replace invalid Unicode."""
     valid = value.encode("utf-8", "replace").decode("utf-8")
     return valid.replace("\\", "\\\\").replace("\n", "\\n").replace('"', '\\"')
 

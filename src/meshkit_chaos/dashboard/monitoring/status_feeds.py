@@ -76,6 +76,7 @@ class StatusFeeds:
         return self._sources.settings.policy is not None and (decision is None or not decision.open)
 
     def _render_scenario_badge(self, name: str) -> str:
+        """Render the SVG status badge for the newest result of the scenario ``name``."""
         result = next((result for result in self.latest_results() if result.scenario == name), None)
         return render_scenario_badge(result, name=name, now=self._sources.clock.wall_ns(), max_age=self._sources.max_age())
 

@@ -72,9 +72,10 @@ def summarize_recent_nights(
 
 
 def passes_may_be_luck(cells: Iterable[ResultCell]) -> bool:
-    """Return whether too few runs have passed since the last failure to show that it was fixed.
+    """Return whether too few runs of a scenario have passed since its last failure to show that it was fixed.
 
-    This applies only to failures with varying injection offsets. ``cells`` must be sorted newest first.
+    This applies only to failures in runs with a varying fault injection time, which a few passes may simply have missed.
+    ``cells`` holds the scenario's results, newest first.
     """
     passed: list[ResultCell] = []
     for cell in cells:

@@ -75,10 +75,11 @@ class MedianTimes(Struct, frozen=True, kw_only=True):
 def compare_median_times(
     columns: Sequence[Sequence[ResultCell]], releases: Sequence[Release], column: int, *, level: float
 ) -> MedianTimes | None:
-    """Compare the median time of the release at index ``column`` with earlier releases. None if it has no times.
+    """Compare a scenario's median recovery time in the release at index ``column`` with earlier releases.
 
-    ``columns`` holds the timed results of each release. Times are compared only for the same objective, environment class and
-    injection window. ``level`` is the maximum probability of calling a release slower although nothing changed.
+    Returns None if that release has no times. ``columns`` holds the timed results of each release. Times are compared only for
+    the same objective, environment class and range of injection times. ``level`` is the maximum probability of calling a
+    release slower although nothing changed.
     """
     if not columns[column]:
         return None
@@ -103,7 +104,10 @@ def _is_entirely_above(current: Median, previous: Median) -> bool:
 
 
 def _is_comparable(cell: ResultCell, newest: ResultCell) -> bool:
-    """Return whether two results have the same injection window, slowest objective and environment class."""
+    """Return whether the recovery times of two results can be compared.
+
+    They must have the same range of injection times, slowest objective and environment class.
+    """
     same_window = cell.window == newest.window
     return same_window and cell.slowest == newest.slowest and cell.environment_class == newest.environment_class
 

@@ -45,7 +45,10 @@ class Waiver(Struct, frozen=True, kw_only=True):
 
 
 class Waivers(Struct, frozen=True, kw_only=True):
-    """The waivers by commit and scenario: those ``in_force``, and the reason for each one that has ``ended``."""
+    """The failures that the release gate accepted through an override (waivers), by commit and scenario.
+
+    ``in_force`` holds the waivers that still apply, and ``ended`` the reason why each other one no longer does.
+    """
 
     in_force: dict[WaiverKey, Waiver] = {}
     ended: dict[WaiverKey, str] = {}
@@ -62,11 +65,12 @@ class _UsedOverrides(Struct, frozen=True, kw_only=True):
 
 
 def find_waivers(chain: VerifiedLog | None, decision: Decision | None, overrides: Overrides, *, now: int) -> Waivers:
-    """Return the active and the ended waivers, from the gate log and the current decision on the newest build.
+    """Return the failures that the release gate accepted through an override (waivers), both active and ended.
 
-    An override that the current decision rejects gives no waiver, whatever the log contains. The rejection reason
-    ``unprotected`` is ignored, because it only means that the dashboard did not read the file from a protected branch. The gate
-    did, and the digest shows that the override is the same.
+    The inputs are the gate's verified audit log (``chain``) and the current decision on the newest build. An override that the
+    current decision rejects gives no waiver, whatever the log contains. The rejection reason ``unprotected`` is ignored,
+    because it only means that the dashboard did not read the file from a protected branch. The gate did, and the digest shows
+    that the override is the same.
     """
     used = _overrides_used_in_log(chain.entries) if chain is not None and not chain.problems else {}
     if decision is not None and (commit := decision.subject.get("commit", "")):
@@ -118,7 +122,10 @@ def _parse_override_ids(value: object) -> tuple[str, ...]:
 def _find_waived(
     items: Iterable[_DecisionItem], digests: Mapping[str, str], *, at: int
 ) -> Iterator[tuple[str, _UsedOverrides]]:
-    """Yield the scenarios that met every requirement but needed overrides for at least one, with those overrides."""
+    """Yield each scenario that passed the release gate only thanks to overrides, together with those overrides.
+
+    ``items`` holds the checks of one gate decision, and ``digests`` the digests of its accepted overrides by id.
+    """
     by_scenario: dict[str, list[_DecisionItem]] = {}
     for item in items:
         by_scenario.setdefault(item[0], []).append(item)
@@ -129,6 +136,7 @@ def _find_waived(
 
 
 def _build_waiver(override: Override, used: _UsedOverrides) -> Waiver:
+    """Convert an override that the release gate used to accept a failure to its display form."""
     return Waiver(
         id=one_line(override.id),
         who=one_line(f"requested by {override.author}, approved by {override.approver}"),

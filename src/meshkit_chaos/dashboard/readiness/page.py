@@ -32,10 +32,10 @@ MAX_BLOCKING_SHOWN: Final = 12
 
 
 def render_readiness_page(sources: DataSources, here: str, parameters: Mapping[str, str]) -> str | None:
-    """Render the Readiness page at the path ``here`` as HTML, or return None if that view does not exist.
+    """Render the release Readiness page at ``page_path`` as HTML, or return None if that view does not exist.
 
-    The main page groups releases by the default key. The views by version and by branch exist only if their key is a different
-    one and appears in a subject.
+    The main page groups builds into releases by the default label. The views by version and by branch exist only if that is a
+    different label, and some build has it.
     """
     del parameters
     newest = sources.reader.newest(RECENT_INVOCATIONS)
@@ -87,7 +87,10 @@ def _summarize_protected_branches(sources: DataSources, here: str) -> tuple[Rele
 
 
 def _explain_blocking_failures(sources: DataSources, blocking: Sequence[ScenarioStatus]) -> dict[str, FailureExplanation]:
-    """Return the suspect builds of each failing scenario, matching what the scenario's own page shows."""
+    """Return, for each failing scenario that blocks the release, the builds that may have introduced the failure.
+
+    The result matches what the scenario's own page shows.
+    """
     failing = {one.scenario: one.branch for one in blocking if one.status in ("regressed", "fail")}
     if not failing:
         return {}
@@ -109,9 +112,9 @@ def _explain_missing_decision(policy: Policy | None, newest: Sequence[PastInvoca
 
 
 def load_readiness(sources: DataSources, here: str = paths.READINESS, *, by: str = "") -> Readiness:
-    """Load the status of each module in each of the newest releases.
+    """Load the readiness status of each module in each of the newest releases.
 
-    ``by`` is the subject key that identifies a release, or empty for the default key.
+    ``by`` is the build label that identifies a release, such as ``version``, or empty for the default label.
     """
     policy = sources.settings.policy
     rank = make_branch_ranker(policy)

@@ -47,10 +47,10 @@ MAX_CELLS: Final = 250
 
 
 class ReadinessCell(Struct, frozen=True, kw_only=True):
-    """The status of one module in one release.
+    """The status of one module in one release, as a cell of the dashboard's readiness table.
 
     ``sentence`` gives the reason for the status, and ``short`` abbreviates it for small cells. ``slower`` is the number of
-    scenarios that became slower. ``unsteady`` is a note if scenarios pass now but failed recently, and is otherwise empty.
+    scenarios that became slower. ``unsteady`` is a warning if scenarios pass now but failed recently, and is otherwise empty.
     """
 
     status: Status
@@ -101,10 +101,10 @@ class ReleaseSummary(Struct, frozen=True, kw_only=True):
 
 
 class Readiness(Struct, frozen=True, kw_only=True):
-    """The table of modules by release, with the rows that are worst in the first release at the top.
+    """The table of whether each module is ready in each release, with the worst modules of the first release at the top.
 
-    ``key`` is the subject key that identifies a release. ``releases`` holds the name and day of each release, and ``summaries``
-    its summary.
+    ``key`` is the build label that identifies a release, such as ``version``. ``releases`` holds the name and day of each
+    release, and ``summaries`` its summary.
 
     The first release is the newest one on the protected branch. ``blocking``, ``waived``, ``untested`` (modules without a
     scenario) and ``watched`` (modules never tested with a fault) all refer to that release.
@@ -122,17 +122,17 @@ class Readiness(Struct, frozen=True, kw_only=True):
 
     @property
     def good(self) -> bool:
-        """Whether nothing currently blocks the first release. It may still be flaky."""
+        """Whether no scenario or untested module currently blocks the newest release. It may still be flaky."""
         return bool(self.releases and self.rows and not self.blocking and not self.untested and not self.watched)
 
     @property
     def ready(self) -> bool:
-        """Whether nothing blocks the first release and its branch is not flaky."""
+        """Whether the newest release is ready: nothing blocks it, and the nightly runs of its branch are not flaky."""
         return self.good and not self.summaries[0].nights.unsteady
 
     @property
     def listed(self) -> int:
-        """The number of scenarios that each cell lists."""
+        """The maximum number of scenarios that each cell of the readiness table lists, so that the page stays small."""
         return min(
             MAX_PER_CELL, max(1, MAX_SCENARIOS // (max(1, min(len(self.rows), self.shown)) * max(1, len(self.releases))))
         )
@@ -144,7 +144,7 @@ class Readiness(Struct, frozen=True, kw_only=True):
 
 
 def never_retired(scenario: str, branch: str) -> bool:
-    """Return False. This is the default for histories in which no scenario is known to have been removed."""
+    """Return False to the question whether a scenario was removed from a branch. This is the default if that is unknown."""
     del scenario, branch
     return False
 
@@ -259,9 +259,9 @@ def _all_passed_without_fault(statuses: Sequence[ScenarioStatus]) -> bool:
 def _drop_retired(
     release: Release, column: Mapping[str, ScenarioStatus], *, rank: BranchRanker, retired: RetiredCheck
 ) -> dict[str, ScenarioStatus]:
-    """Return a release's scenario statuses without the scenarios that its protected branch has removed.
+    """Return a release's scenario statuses without the scenarios that were deleted from its protected branch.
 
-    Only blocking scenarios that the newest invocation did not schedule are looked up.
+    ``retired`` checks for a deletion. It is called only for blocking scenarios that the newest invocation did not schedule.
     """
     if not release.branch or rank(release.branch) == OTHER:
         return dict(column)
@@ -388,7 +388,10 @@ def _describe_passes(statuses: Sequence[ScenarioStatus]) -> str:
 
 
 def _describe_worst(worst: ScenarioStatus, count: int) -> str:
-    """Explain a cell's status by its worst scenario. ``count`` is the number of scenarios with that status."""
+    """Return the sentence that explains a module's readiness status by its worst scenario.
+
+    ``count`` is the number of the module's scenarios with that status.
+    """
     more = f", and {count - 1} more" if count > 1 else ""
     if worst.waiver is not None:
         return f"{worst.scenario}, until {worst.waiver.until}{more}"

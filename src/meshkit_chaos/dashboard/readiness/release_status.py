@@ -124,11 +124,12 @@ def _make_group(invocations: Sequence[PastInvocation]) -> _InvocationGroup:
 
 
 class StatusEvaluator:
-    """An evaluator for the status of any scenario in any release, which is identified by its zero-based column.
+    """An evaluator for the readiness status (such as pass, regressed or stale) of any scenario in any release.
 
-    ``cells`` holds the results by scenario, newest first. ``compare`` is a URL template with ``{last}`` and ``{first}``, or
-    empty for no link. Passes become stale in every column if ``key`` is ``branch``, and otherwise only in the first. If nothing
-    changed, at most the share ``FALSE_ALARM_RATE`` of pages calls a release slower.
+    A release is identified by its zero-based column in the readiness table. ``cells`` holds the results by scenario, newest
+    first. ``compare`` is a URL template with ``{last}`` and ``{first}``, or empty for no link. Passes become stale in every
+    column if ``key`` is ``branch``, and otherwise only in the first. If nothing changed, at most the share ``FALSE_ALARM_RATE``
+    of pages calls a release slower.
     """
 
     def __init__(
@@ -154,7 +155,7 @@ class StatusEvaluator:
         self._lines = [self._group_by_branch(release) for release in releases]
 
     def scenario_status(self, column: int, known: PastScenario) -> ScenarioStatus:
-        """Return the status of the scenario of ``known`` in the release at index ``column``."""
+        """Return a scenario's status in the release at index ``column``. ``latest`` is the scenario's newest result."""
         results = self._cells.get(known.scenario, ())
         reason = self._evaluate_release(column, known.scenario, results)
         waiver = self._find_waiver(column, known.scenario, results, reason)
@@ -239,7 +240,10 @@ class StatusEvaluator:
     def _find_lost_invocation(
         self, group: _InvocationGroup, scenario: str, results: Sequence[ResultCell]
     ) -> PastInvocation | None:
-        """Return the newest invocation that scheduled the scenario, if it left no result and no newer one has any."""
+        """Return the invocation that was supposed to run the scenario but left no result, or None.
+
+        Only the newest invocation that scheduled the scenario counts, and only if no newer one has a result for it.
+        """
         with_result = {cell.invocation for cell in results}
         for invocation in group.invocations:
             if invocation.invocation in with_result:
@@ -260,7 +264,10 @@ class StatusEvaluator:
         return subject.get("commit", cell.invocation) == newest_subject.get("commit", newest.invocation)
 
     def _find_waiver(self, column: int, scenario: str, results: Sequence[ResultCell], reason: StatusReason) -> Waiver | None:
-        """Return the waiver for the scenario and build, if the gate used it after the build's last bad result."""
+        """Return the override with which the release gate accepted this scenario's failure in this build, or None.
+
+        It counts only if the gate used it after the build's last bad result.
+        """
         groups = (self._release_groups[column], *self._lines[column].values())
         lost = any(self._find_lost_invocation(group, scenario, results) is not None for group in groups)
         if reason.result is None or reason.status not in _WAIVABLE or lost:
@@ -271,12 +278,15 @@ class StatusEvaluator:
         return waiver if waiver is not None and all(cell.at <= waiver.decided for cell in bad) else None
 
     def _describe_ended_waiver(self, scenario: str, reason: StatusReason) -> str:
-        """Explain why an earlier waiver for this scenario and build no longer applies. Empty if there was none."""
+        """Explain why an override that once accepted this scenario's failure no longer applies. Empty if there was none."""
         commit = self._commit_of(reason.result) if reason.result is not None and reason.status in _WAIVABLE else ""
         return self._waivers.ended.get((commit, scenario), "") if commit else ""
 
     def _relevant_results(self, results: Sequence[ResultCell], result: ResultCell | None) -> Sequence[ResultCell]:
-        """Return the results that explain ``result``: its cluster's results for a failure in a cluster, otherwise all."""
+        """Return the results in which to look for the start of a failure.
+
+        If ``result`` failed in one cluster, these are the results from that cluster. Otherwise they are all results.
+        """
         if result is None or result.verdict != "fail" or not cluster_of(failed := self._invocations[result.invocation]):
             return results
         names = {one.invocation for one in cluster_series(failed, list(self._invocations.values()))}
@@ -325,9 +335,11 @@ class StatusEvaluator:
         return BuildLink(build=short_build_name(self._subjects.get(cell.invocation, {})), day=format_day(cell.at), href=href)
 
     def _commit_of(self, cell: ResultCell) -> str:
+        """Return the git commit that a scenario result tested, or "" if it is unknown."""
         return self._subjects.get(cell.invocation, {}).get("commit", "")
 
     def _branch_of(self, cell: ResultCell) -> str:
+        """Return the git branch that a scenario result tested, or "" if it is unknown."""
         return self._subjects.get(cell.invocation, {}).get("branch", "")
 
     def _compare_url(self, bad: ResultCell | None, good: ResultCell | None) -> str:

@@ -47,9 +47,9 @@ class Lane:
 
 
 def draw_log_lanes(several: Sequence[Lane], *, axis: TimeAxis, windows: Sequence[tuple[int, int]]) -> Markup:
-    """Draw the log volume of each member over time as SVG, shading the ``windows`` in which a fault was active.
+    """Draw an SVG chart of how much each member logged over time, shading the periods in which a fault was active.
 
-    If there are too many lanes, those with the most errors and warnings are drawn.
+    Each member has one lane (row). If there are too many, those with the most errors and warnings are drawn.
     """
     shown = _select_lanes(several)
     height = len(shown) * (_NAME_HEIGHT + _BODY_HEIGHT)
@@ -81,7 +81,10 @@ def draw_log_lanes(several: Sequence[Lane], *, axis: TimeAxis, windows: Sequence
 
 
 def _select_lanes(lanes: Sequence[Lane]) -> list[Lane]:
-    """Return at most ``MAX_LANES`` lanes in their original order, preferring those with more errors and warnings."""
+    """Choose the members whose log volume is charted: at most ``MAX_LANES``, preferring more errors and warnings.
+
+    The lanes (one chart row per member) keep their original order.
+    """
     if len(lanes) <= MAX_LANES:
         return list(lanes)
     levels = {lane.member: Counter(level for _, level in lane.lines) for lane in lanes}
@@ -90,7 +93,7 @@ def _select_lanes(lanes: Sequence[Lane]) -> list[Lane]:
 
 
 def _budget_per_lane(total: int, lanes: int) -> int:
-    """Divide a total number of bars or symbols among the lanes, giving each between 1 and 240."""
+    """Divide the log chart's total number of bars or symbols among its lanes (one per member), giving each 1 to 240."""
     return min(max(total // max(lanes, 1), 1), 240)
 
 
@@ -100,11 +103,12 @@ def _column_index(at: int, axis: TimeAxis, columns: int) -> int:
 
 
 def _count_lines_per_column(lane: Lane, axis: TimeAxis, columns: int) -> Counter[int]:
+    """Count one member's log lines in each time bucket, when the time axis is divided into ``columns`` buckets."""
     return Counter(_column_index(at, axis, columns) for at, _ in lane.lines if axis.contains(at))
 
 
 def _bars_path(counts: Counter[int], *, columns: int, floor: float, max_count: int) -> str:
-    """Return the SVG path data for a lane's bars, whose heights are logarithmic in the number of lines."""
+    """Return the SVG path data for the bars of one member's log volume, with heights logarithmic in the line counts."""
     width = _VIEWBOX_WIDTH / columns
     heights = {column: max(2.0, _BAR_HEIGHT * math.log1p(count) / math.log1p(max_count)) for column, count in counts.items()}
     return " ".join(f"M{column * width:.0f} {floor}v{-heights[column]:.1f}h{width:.0f}V{floor}z" for column in sorted(heights))
@@ -120,7 +124,11 @@ def _draw_stretched_path(path: str, *, height: float) -> Markup:
 
 
 def _draw_lane(lane: Lane, *, axis: TimeAxis, floor: float, symbols: int) -> list[Markup]:
-    """Draw a lane's name and baseline, and a symbol for the first most severe line in each section of the axis."""
+    """Draw one member's row of the log volume chart: its name, its baseline, and symbols for errors and warnings.
+
+    The time axis is divided into ``symbols`` sections, each of which marks only its first most severe line. ``floor`` is the
+    baseline's y position.
+    """
     worst: dict[int, tuple[Level, int]] = {}
     for at, level in lane.lines:
         column = _column_index(at, axis, symbols)

@@ -189,7 +189,7 @@ def _build_event_rows(record: Record, axis: TimeAxis) -> list[tuple[tuple[int, i
 
 
 def _format_offset(at: int, axis: TimeAxis) -> str:
-    """Format a time as seconds since the zero of the axis, with three decimals."""
+    """Format a time on the run's clock as seconds since the first injection (the zero of the axis), with three decimals."""
     return f"{(at - axis.zero) / 1e9:.3f}"
 
 

@@ -26,7 +26,7 @@ from meshkit_chaos.text_formatting import format_duration
 
 
 class TimedObjective(Struct, frozen=True, kw_only=True):
-    """An objective with a measured time, for the form that tries another limit.
+    """An objective with a measured recovery time, for the dashboard form that re-evaluates a run with another limit.
 
     ``lo``, ``hi`` and ``limit`` are in seconds, and ``hi`` is empty if there is no upper bound. ``took`` is the interval and
     ``said`` the limit, formatted for display.
@@ -114,7 +114,10 @@ def build_run_page(
 
 
 def _find_record(results: Results, run: str) -> tuple[Results, Record, str, Verdict] | None:
-    """Return the results with a run's record, relative directory and verdict, or None if the run has no record."""
+    """Find a run in an invocation's results, and return the results with that run's record, directory and verdict.
+
+    The record is the run's journal and samples, and the directory is relative. Returns None if the run has no record.
+    """
     entries = zip(results.records, results.folders, results.verdict.runs, strict=True)
     return next(
         (

@@ -115,7 +115,7 @@ def _build_identity(result: PastScenario) -> object:
 
 
 def _is_baseline_candidate(result: PastScenario, newest: PastScenario, rules: Regression, *, now: int) -> bool:
-    """Return whether the gate would include a result in the baseline for the ``newest`` build."""
+    """Return whether the release gate would use a result as an earlier reference when it checks ``newest`` for regressions."""
     baseline = rules.baseline
     before = now - baseline.lag.ns if baseline.until is None else min(baseline.until, now - baseline.lag.ns)
     fits = baseline.subject.items() <= result.subject.items()
@@ -173,7 +173,10 @@ def _describe_power(regression: str, runs: int, power: Callable[[int], float]) -
 
 
 def _slowdown_power(objective: str, runs: int, *, factor: float, samples: BaselineSamples, rules: Regression) -> float:
-    """Return the power to detect a build that is slower by ``factor``, against the most sensitive baseline release."""
+    """Return the probability that the release gate detects a build whose recovery times are ``factor`` times longer.
+
+    The build has ``runs`` runs. Of the earlier releases in ``samples``, the one that gives the highest probability is used.
+    """
     return max(
         _comparison_power(
             objective, runs, samples, _with_slower_share(rules, _share_of_slower_pairs(old.times, factor)), release=name
@@ -184,14 +187,18 @@ def _slowdown_power(objective: str, runs: int, *, factor: float, samples: Baseli
 
 
 def _with_slower_share(rules: Regression, share: float) -> Regression:
-    """Return the regression rules with an alternative hypothesis in which ``share`` of the run pairs are slower."""
+    """Return a copy of the gate's regression rules that assumes a slowdown of a given size when it computes power.
+
+    ``share`` is the share of pairs of an old and a new run in which the new run is slower.
+    """
     return structs.replace(rules, alternative=structs.replace(rules.alternative, slower=Ratio(share)))
 
 
 def _share_of_slower_pairs(times: Sequence[TimeInterval], factor: float) -> float:
-    """Return the share of pairs in which a time scaled by ``factor`` is certainly longer than an original time.
+    """Estimate how often a run that is slowed down by ``factor`` is certainly slower than an original run.
 
-    The share is rounded down and is never 100 %, because n runs can show at most n / (n + 1).
+    The result is a share of all pairs of ``times``. It is rounded down and is never 100 %, because n runs can show at most n /
+    (n + 1).
     """
     slow = [TimeInterval(int(one.lo * factor), None if one.hi is None else int(one.hi * factor)) for one in times]
     share = min(count_slower_pairs(times, slow) / (len(times) ** 2), len(times) / (len(times) + 1))
@@ -199,7 +206,10 @@ def _share_of_slower_pairs(times: Sequence[TimeInterval], factor: float) -> floa
 
 
 def _comparison_power(objective: str, runs: int, samples: BaselineSamples, rules: Regression, *, release: str = "") -> float:
-    """Return the power of the gate's own comparison: of times against ``release``, or of failures if that is empty."""
+    """Return the statistical power of the release gate's regression test for a build with ``runs`` runs.
+
+    The test compares recovery times with the earlier release named ``release``, or failure rates if that is empty.
+    """
     if not runs:
         return 0.0
     # Keep the other releases, which share the significance level, but drop their times to save computation.

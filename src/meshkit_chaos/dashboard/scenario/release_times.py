@@ -48,16 +48,16 @@ class ReleaseTimes(Struct, frozen=True, kw_only=True):
 
 
 def choose_release_key(results: Sequence[PastScenario], policy: Policy | None) -> str:
-    """Return the subject key that identifies releases: the policy's key, or else ``version`` or ``branch``.
+    """Return the build label that identifies releases: the one that the policy names, or else ``version`` or ``branch``.
 
-    Only a key that some result has is chosen. Return an empty string if there is none.
+    Only a label that some result has is chosen. Return an empty string if there is none.
     """
     wanted = policy.regression.baseline.releases_by if policy is not None and policy.regression is not None else ""
     return next((key for key in (wanted, *DEFAULT_RELEASE_KEYS) if key and any(key in one.subject for one in results)), "")
 
 
 def releases_by_invocation(runs: Sequence[RunWithResult], key: str) -> dict[str, str]:
-    """Map each invocation whose subject contains ``key`` to the name of its release."""
+    """Map each invocation to the name of its release, which is the value of its build label ``key``, if it has one."""
     return {result.invocation: result.subject[key] for result, _ in runs if key in result.subject}
 
 
@@ -120,6 +120,7 @@ def _median_bounds(spans: Sequence[TimeInterval]) -> tuple[float, float]:
 
 
 def _format_median(spans: Sequence[TimeInterval]) -> str:
+    """Format the median of the recovery times, or return "none measured" if there are none."""
     if not spans:
         return "none measured"
     return format_median_time(spans)

@@ -132,7 +132,7 @@ def _build_row(result: PastScenario, last_pass: str, *, here: str, branch: str) 
 
 
 def _find_last_passes(results: Sequence[PastScenario]) -> dict[str, str]:
-    """Map each invocation to a run of the last earlier pass on the same branch, or to an empty string."""
+    """Map each invocation id to the id of the last passing run before it on the same branch, or to "" if there is none."""
     found: dict[str, str] = {}
     passed: dict[str, str] = {}
     for result in reversed(results):

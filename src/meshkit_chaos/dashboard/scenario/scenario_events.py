@@ -114,6 +114,9 @@ def _gate_events(entries: Sequence[LogEntry], names: frozenset[str]) -> Iterator
 
 
 def _find_decision_item(entry: LogEntry, names: frozenset[str]) -> Mapping[str, Any] | None:
-    """Return the item of a logged decision that is about the scenario, preferring the first unmet requirement."""
+    """Return what a logged release gate decision found for a scenario with one of these names, or None.
+
+    If several requirements cover the scenario, the first unmet one is preferred.
+    """
     found = [one for one in entry.mappings("items") if one.get("scenario") in names]
     return next((one for one in found if one.get("code") not in PASSING_CODES), found[0] if found else None)

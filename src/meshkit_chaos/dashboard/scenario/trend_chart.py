@@ -56,7 +56,10 @@ class TimedRun(Struct, frozen=True, kw_only=True):
 
 
 class EventMark(Struct, frozen=True, kw_only=True):
-    """The marker for an event in the trend chart. ``number`` matches the list of events on the page."""
+    """The numbered marker for an event, such as an override or a ticket, in the chart of recovery times.
+
+    ``number`` matches the list of events on the page.
+    """
 
     at: int
     number: int
@@ -100,9 +103,10 @@ def timed_objective_names(runs: Sequence[RunWithResult]) -> tuple[str, ...]:
 
 
 def find_typical_range(times: Sequence[TimedRun], *, changed_runs: Sequence[str] = ()) -> tuple[int, int] | None:
-    """Return the range from the fastest to the slowest pass before the first change, or None if there are too few.
+    """Return the typical range of recovery times: from the fastest to the slowest pass before the first lasting change.
 
-    If nothing changed, the newest fifth of the runs is excluded.
+    ``changed_runs`` holds the first run after each change. If there is none, the newest fifth of the runs is excluded. Returns
+    None if there are too few passes.
     """
     first = next((index for index, one in enumerate(times) if one.run in changed_runs), len(times) - len(times) // 5)
     passed = [one for one in times[:first] if one.verdict == "pass" and one.counts]

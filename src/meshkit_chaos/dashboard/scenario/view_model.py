@@ -78,10 +78,10 @@ class ScenarioContext(Struct, frozen=True, kw_only=True):
 
 
 class ChangeRow(Struct, frozen=True, kw_only=True):
-    """A lasting change as shown on a scenario's page.
+    """A lasting change in a scenario's recovery time or failure rate, as shown on its dashboard page.
 
-    ``sentence`` describes what changed and when, ``where`` names the runs before and after, and ``suspicion`` names the suspect
-    builds.
+    ``sentence`` describes what changed and when, ``where`` names the runs before and after, and ``suspicion`` names the builds
+    that may have introduced it.
     """
 
     sentence: str
@@ -107,10 +107,11 @@ class BranchSummary(Struct, frozen=True, kw_only=True):
 
 
 class ObjectiveSection(Struct, frozen=True, kw_only=True):
-    """The page section for one objective: its times across runs and by release, and the gate's power for it.
+    """The section of a scenario's dashboard page for one objective (SLO).
 
-    ``note`` reports omitted runs. ``other_branches`` uses the same scale as ``releases``. If injection offsets vary,
-    ``by_moment`` plots the times by offset and ``struck`` summarizes that plot in a sentence.
+    It shows the recovery times across runs and by release, and how likely the gate is to detect a regression. ``note`` reports
+    omitted runs. ``other_branches`` uses the same scale as ``releases``. If the injection time varies, ``by_moment`` plots the
+    recovery times by injection time and ``struck`` summarizes that plot in a sentence.
     """
 
     objective: str
@@ -270,7 +271,10 @@ def _describe_collapsed_branches(branches: Sequence[BranchSummary]) -> str:
 
 
 def _order_changes(changes: Sequence[LastingChange], newest: PastScenario | None) -> list[LastingChange]:
-    """Put the change that explains the newest failure first, consistent with the Readiness page."""
+    """Sort a scenario's lasting changes so that the one that explains its newest failure comes first.
+
+    The Readiness page names the same change.
+    """
     first = find_explaining_change(changes, newest) if newest is not None and newest.verdict == "fail" else None
     return sorted(changes, key=lambda one: one is not first)
 
@@ -285,10 +289,12 @@ def _describe_good_and_bad_builds(results: Sequence[PastScenario], newest: PastS
 
 
 def _format_build_and_day(result: PastScenario) -> str:
+    """Format a result as the name of the tested build, followed by the day in parentheses."""
     return f"{format_build_name(result.subject)} ({format_day(result.at)})".lstrip()
 
 
 def _build_change_row(change: LastingChange) -> ChangeRow:
+    """Convert a lasting change in recovery time or failure rate to its row on the scenario's dashboard page."""
     return ChangeRow(
         sentence=change.sentence,
         where=change.where,

@@ -58,7 +58,10 @@ def collect_override_tickets(overrides: Iterable[Override], log: Iterable[LogEnt
 
 
 def tickets_for_scenario(scenario: str, tickets: Iterable[tuple[str, str]]) -> tuple[str, ...]:
-    """Return the tickets whose override matches a scenario. ``tickets`` comes from ``collect_override_tickets``."""
+    """Return the ticket references of the gate overrides that cover a scenario.
+
+    ``tickets`` holds pairs of a ticket and a scenario glob, from ``collect_override_tickets``.
+    """
     return tuple(dict.fromkeys(ticket for ticket, scenarios in tickets if fnmatchcase(scenario, scenarios)))
 
 

@@ -92,7 +92,7 @@ def build_search_page(
 
 
 def _summarize_search(count: int, *, has_query: bool) -> str:
-    """Return the number of results as text, or a hint about what can be searched if there is no query."""
+    """Return the Search page's summary line: the number of results, or what can be searched if there is no query."""
     if not has_query:
         return "by scenario, module, owner, tag, commit, version, run, override or ticket"
     return f"{format_count(count, 'result')} found" if count else "nothing matches all of these words"

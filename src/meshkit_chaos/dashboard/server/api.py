@@ -265,7 +265,10 @@ def _parse_verdict_filter(params: RequestParams) -> tuple[VerdictName, ...]:
 
 
 def _parse_within(params: RequestParams) -> Duration:
-    """Parse the ``within`` parameter as seconds. Raise UsageError unless it is positive and at most a year."""
+    """Parse the request's ``within`` parameter, a recovery time limit in seconds.
+
+    Raise UsageError unless it is positive and at most a year.
+    """
     text = params.get("within", "")
     try:
         ns = round(float(text) * 10**9)

@@ -250,6 +250,7 @@ def accepts_gzip(header: str) -> bool:
 
 
 def _not_found_response(site: Site, request: Request) -> Response:
+    """Build the 404 response: JSON for the API, a dashboard page for browsers, or plain text."""
     return _message_response(request, 404, "page not found", "use the navigation at the top of the page", site=site)
 
 
@@ -330,9 +331,11 @@ class _AllowedHostsMiddleware:
     """ASGI middleware that rejects requests for unknown host names, except for ``/healthz``."""
 
     def __init__(self, app: ASGIApp, *, hosts: Collection[str]) -> None:
+        """Wrap an ASGI application so that it serves only requests whose Host header is in ``hosts``."""
         self._app, self._hosts = app, hosts
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        """Pass a request on to the application, or respond with 421 if its host name is not allowed."""
         if scope["type"] != "http" or scope["path"] == "/healthz" or self._is_allowed_host(scope):
             await self._app(scope, receive, send)
             return

@@ -88,7 +88,7 @@ def _format_host(host: str) -> str:
 def build_server_parts(
     history: History, *, host: str, names: tuple[str, ...] = (), runs: Path | None = None, **source_options: Any
 ) -> ServerComponents:
-    """Build the site, feeds, API and downloads that the server provides for a history.
+    """Build the pages, metrics, badges, API and downloads that the dashboard server provides for a history.
 
     ``names`` are the host names that it accepts in addition to loopback and ``host``.
     """

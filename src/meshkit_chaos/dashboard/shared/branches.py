@@ -32,12 +32,15 @@ class BranchResults(Struct, frozen=True, kw_only=True):
 
 
 def branch_of(subject: Mapping[str, str]) -> str:
-    """Return the branch that a subject names, or an empty string if it names none."""
+    """Return the git branch in the labels of a build under test, or an empty string if there is none."""
     return subject.get("branch", "")
 
 
 def format_branch_name(subject: Mapping[str, str]) -> str:
-    """Return the display name of a subject's branch. A name that must be altered gets a short hash to stay unique."""
+    """Return the display name of the git branch in a build's labels.
+
+    A name that must be shortened or sanitized gets a short hash to stay unique.
+    """
     name = branch_of(subject)
     shown = one_line(name)
     if not name or (shown == name != _NO_BRANCH_LABEL and len(name) <= _MAX_NAME_LENGTH):

@@ -27,7 +27,7 @@ def format_minute(wall_ns: int) -> str:
 
 
 def short_subject_name(subject: Mapping[str, str]) -> str:
-    """Return a short name for the build under test: its version, its short commit, or the subject's first value."""
+    """Return a short name for the build under test: its version, its short commit, or else the value of its first label."""
     if version := subject.get("version"):
         return version
     if commit := subject.get("commit"):
@@ -36,13 +36,13 @@ def short_subject_name(subject: Mapping[str, str]) -> str:
 
 
 def short_build_name(subject: Mapping[str, str]) -> str:
-    """Return the short commit of the build under test, or else its version or the subject's first value."""
+    """Return the short commit of the build under test, or else its version or the value of its first label."""
     commit = subject.get("commit", "")
     return commit[:_SHORT_COMMIT_LENGTH] if commit else short_subject_name(subject)
 
 
 def format_time_bound(cell: ResultCell) -> str:
-    """Format a result's time for a table cell: as its upper bound, or as its lower bound if it has no upper bound."""
+    """Format a result's recovery time for a table: as its upper bound, or as its lower bound if it has no upper bound."""
     if cell.lo is None:
         return ""
     return f">{format_lower_bound(cell.lo)}" if cell.hi is None else f"≤{format_upper_bound(cell.hi)}"
@@ -66,13 +66,13 @@ def format_time_suffix(cell: ResultCell) -> str:
 
 
 def format_build_name(subject: Mapping[str, str]) -> str:
-    """Format a build as its version and short commit, or else as the first value of the subject."""
+    """Format the build under test as its version and short commit, or else as the value of its first label."""
     parts = [subject.get("version", ""), subject.get("commit", "")[:_SHORT_COMMIT_LENGTH]]
     return " ".join(one for one in parts if one) or next(iter(subject.values()), "")
 
 
 def build_compare_url(template: str, last: str, first: str) -> str:
-    """Fill two commits into the URL template of a page that compares them.
+    """Fill the commits ``last`` (last good) and ``first`` (first bad) into the URL template of a page that compares them.
 
     Return an empty string if the template is not an http(s) URL, or if the commits are equal or not alphanumeric.
     """

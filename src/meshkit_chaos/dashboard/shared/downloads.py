@@ -48,7 +48,7 @@ def load_download(database: Database, store: FileStore, path: str) -> Download |
 
 
 def _load_bundle(database: Database, store: FileStore, invocation: str) -> Download | None:
-    """Load and verify the evidence bundle of an invocation, or return None if it has none."""
+    """Load an invocation's evidence archive for download and verify its digest, or return None if it has none."""
     with database.reading() as connection:
         name = bundle_of(connection, invocation)
     if name is None:

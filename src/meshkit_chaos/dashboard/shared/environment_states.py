@@ -39,9 +39,9 @@ class EnvironmentWarning(Struct, frozen=True, kw_only=True):
 
 
 def build_environment_warnings(states: Iterable[EnvironmentClassState], *, here: str) -> tuple[EnvironmentWarning, ...]:
-    """Return a warning for each environment class that was left dirty or in an unknown state.
+    """Return a dashboard warning for each class of test environment that runs left dirty or in an unknown state.
 
-    ``here`` is the path of the page that links are relative to.
+    ``page_path`` is the path of the page that links are relative to.
     """
     return tuple(
         EnvironmentWarning(
@@ -58,7 +58,7 @@ def build_environment_warnings(states: Iterable[EnvironmentClassState], *, here:
 
 
 class EnvironmentClassState(Struct, frozen=True, kw_only=True):
-    """The state in which the newest run that touched an environment class left it.
+    """Whether a class of test environment is clean, dirty or in an unknown state after the newest run that used it.
 
     ``at`` is the start time of that run's invocation. ``clusters`` lists the clusters that are still in this state, whatever
     has run in other clusters since.

@@ -83,9 +83,9 @@ def collapse_gaps(columns: Sequence[NightColumn]) -> tuple[NightColumn, ...]:
 
 
 def _is_same_night(night: NightColumn, invocation: PastInvocation) -> bool:
-    """Return whether an invocation is another shard of a nightly run.
+    """Return whether an invocation is another shard (parallel CI job) of the nightly run in a table column.
 
-    Shards have the same subject, start close together and share no scenario. A scenario that was scheduled twice belongs to two
+    Shards test the same build, start close together and share no scenario. A scenario that was scheduled twice belongs to two
     nightly runs.
     """
     return (

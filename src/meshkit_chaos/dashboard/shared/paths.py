@@ -63,7 +63,7 @@ def parse_grid_name(file: str) -> tuple[int | None, int] | None:
 
 
 def _is_short_number(text: str) -> bool:
-    """Return whether the text consists of ASCII digits and is no longer than the largest timestamp."""
+    """Return whether text from a URL consists of ASCII digits and is no longer than the largest timestamp."""
     return text.isascii() and text.isdigit() and len(text) <= len(str(MAX_TIMESTAMP))
 
 
@@ -113,7 +113,7 @@ def what_if_url(run_name: str, *, here: str) -> str:
 
 
 def evidence_url(invocation_name: str, *, here: str) -> str:
-    """Return the relative download URL of an invocation's bundle. Empty if the invocation's id would need quoting."""
+    """Return the relative download URL of an invocation's evidence archive. Empty if its id would need quoting."""
     url_safe = invocation_name.isascii() and invocation_name.isalnum()
     return "../" * here.count("/") + f"evidence/{invocation_name}.tar.gz" if url_safe else ""
 
@@ -124,7 +124,7 @@ def logs_url(invocation_name: str, *, here: str) -> str:
 
 
 def relative(target: str, *, here: str) -> str:
-    """Return the relative link from the page at ``here`` to the page at ``target``."""
+    """Return the relative link from the dashboard page at ``page_path`` to the page at ``target``."""
     return "../" * here.count("/") + sanitize_link(target)
 
 

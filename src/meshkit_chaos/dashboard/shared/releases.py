@@ -43,7 +43,10 @@ class Release(Struct, frozen=True, kw_only=True):
 
 
 def find_release_key(invocations: Iterable[PastInvocation], *, preferred: str = "") -> str:
-    """Return the subject key that identifies releases: ``preferred``, or else the first default key that is in use."""
+    """Return the build label that identifies releases: ``preferred``, or else ``version`` or ``branch``, if in use.
+
+    If the invocations have neither label, the result is ``version``.
+    """
     candidates = tuple(invocations)
     return preferred or next(
         (one for one in DEFAULT_RELEASE_KEYS if any(one in past.subject for past in candidates)), DEFAULT_RELEASE_KEYS[0]
@@ -79,7 +82,7 @@ def find_leading_invocation(invocations: Sequence[PastInvocation], rank: BranchR
 def group_releases(
     invocations: Iterable[PastInvocation], *, key: str, limit: int = 5, rank: BranchRanker = rank_all_equal
 ) -> tuple[Release, ...]:
-    """Group invocations (newest first) into releases by a subject key, and return the ``limit`` most important.
+    """Group invocations (newest first) into releases by the build label ``key``, and return the ``limit`` most important.
 
     When grouping by branch, every protected branch is included, up to ``MAX_BRANCH_COLUMNS``.
     """
@@ -124,4 +127,5 @@ def select_recent_invocations(
 
 
 def _branch_of(invocation: PastInvocation) -> str:
+    """Return the git branch that an invocation tested, or "" if it is unknown."""
     return invocation.subject.get("branch", "")

@@ -32,8 +32,8 @@ def render_template(
 ) -> str:
     """Render a template as a complete HTML page, with navigation, styles and scripts.
 
-    ``here`` is the page's own path, ``generated_at`` the formatted time at which the data was read, and ``extra_pages`` holds
-    additional navigation entries.
+    ``page_path`` is the page's own path, ``generated_at`` the formatted time at which the data was read, and ``extra_pages``
+    holds additional navigation entries.
     """
     links = [(paths.relative(path, here=here), name, path == here) for path, name in (*paths.NAVIGATION, *extra_pages)]
     text = (

@@ -35,11 +35,14 @@ class ProcessHitHandler:
     """The action handler that kills, stops or pauses one child process of a member, as a ``ProcessHit`` specifies."""
 
     async def validate(self, context: ActionContext, condition: ProcessHit) -> None:
-        """Raise EnvironmentProblem unless exactly one child process of the member matches the condition."""
+        """Raise EnvironmentProblem unless exactly one child process of the member has the program and arguments given."""
         _select_process(context, context.running(), condition)
 
     async def do(self, context: ActionContext, condition: ProcessHit) -> None:
-        """Signal the matching process and its descendants. A repeated call targets the same processes, not replacements."""
+        """Kill, stop or pause the member's child process that ``condition`` selects, with its descendants.
+
+        A repeated call targets the same processes, not their replacements.
+        """
         if not (targets := _load_targets(context)):
             running = context.running()
             targets = _process_tree(_select_process(context, running, condition), running)
@@ -77,7 +80,10 @@ class ProcessHitHandler:
             await _wait_until(lambda: not context.running(), _SIGNAL_TIMEOUT, every_s=_SCAN_INTERVAL_S)
 
     async def measure(self, context: ActionContext, condition: ProcessHit, *, undone: bool) -> Mapping[Figure, float] | None:
-        """Count the targeted processes and how many still run, or after an undo, how many are still frozen."""
+        """Count the child processes that the fault signalled, and how many of them still run.
+
+        If the fault was ``undone``, count only the processes that are still frozen. Returns None if there is nothing to report.
+        """
         del condition
         targets = _load_targets(context)
         alive = _still_alive(targets)
@@ -92,12 +98,15 @@ class ProcessHitHandler:
 
 
 def _is_restarted(running: Sequence[MarkedProcess], condition: ProcessHit) -> bool:
-    """Return whether a matching process runs again, or the whole member is down and must be started first."""
+    """Return whether the killed child process that ``condition`` selects is running again.
+
+    Also returns True if the whole member is down, because the member must then be started first.
+    """
     return not running or bool(_find_matching(running, condition))
 
 
 def _select_process(context: ActionContext, running: Sequence[MarkedProcess], condition: ProcessHit) -> MarkedProcess:
-    """Return the one child process that matches the condition.
+    """Return the member's one child process that has the program name and arguments given in ``condition``.
 
     Raises EnvironmentProblem if none or several match, or if only the member's main process does.
     """
@@ -124,7 +133,10 @@ def _select_process(context: ActionContext, running: Sequence[MarkedProcess], co
 
 
 def _find_matching(running: Sequence[MarkedProcess], condition: ProcessHit) -> list[MarkedProcess]:
-    """Return the processes that match the condition, excluding the main process and descendants of other matches."""
+    """Return the running processes that have the program name and arguments given in ``condition``.
+
+    The member's main process and the descendants of other matches are excluded.
+    """
     matching = [process for process in running[1:] if _matches(process, condition)]
     descendants = _identities(child for process in matching for child in _process_tree(process, running)[1:])
     return [process for process in matching if process.identity not in descendants]
@@ -196,7 +208,7 @@ def _save_targets(context: ActionContext, targets: Iterable[MarkedProcess]) -> N
 
 
 def _load_targets(context: ActionContext) -> tuple[MarkedProcess, ...]:
-    """Return the processes that were recorded as targets of this layer, oldest first."""
+    """Load the processes that this fault injection recorded as its targets before it signalled them, oldest first."""
     folder = context.notes / _TARGETS_DIR
     names = [entry.name.partition("@") for entry in folder.iterdir()] if folder.exists() else []
     found = (MarkedProcess(pid=int(pid), started=int(since), state="?", member=context.spec.name) for pid, _, since in names)

@@ -1,7 +1,7 @@
-"""The interfaces for actions, which are applied to a member once per layer and undone once.
+"""The interfaces for one-off actions, which a fault injection applies to a member once and undoes once.
 
-By contrast, a condition handler keeps a state in force continuously. An action keeps no state apart from the files in its state
-directory, so another process can undo it.
+By contrast, a condition handler keeps a state, such as a resource limit, in force continuously. An action keeps no state apart
+from the files in its state directory, so another process can undo it.
 """
 
 from __future__ import annotations
@@ -23,9 +23,10 @@ C_contra = TypeVar("C_contra", contravariant=True)
 
 
 class MemberAccess(Protocol):
-    """The operations that an action needs from an environment: checking a member, and running allowed commands."""
+    """The operations that a fault's action needs from an environment: checking a member, and running allowed commands."""
 
     async def check(self, member: str, check: Check, timeout: Duration) -> CheckResult:  # noqa: ASYNC109  # part of the check
+        """Run an HTTP, TCP or command check against a member, and return whether it passed within the timeout."""
         ...
 
     async def run_member_command(
@@ -39,7 +40,7 @@ class MemberAccess(Protocol):
 
 
 class LocalMemberAccess(MemberAccess, Protocol):
-    """Member access in an environment that started its members itself, so it can also connect to and restart them."""
+    """The operations that a fault's action can use on members that this tool started, including connect and restart."""
 
     async def connect(self, host: str, port: int) -> Streams:
         """Open a TCP connection to a member's address, in whichever network it is. Raises OSError."""
@@ -52,9 +53,10 @@ class LocalMemberAccess(MemberAccess, Protocol):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ActionContext:
-    """Everything that an action needs to apply one layer of a fault to one member.
+    """Everything that a one-off fault action, such as killing a child process, needs to act on one member.
 
-    ``state_dir`` is a directory for this layer alone. ``running`` returns the member's current processes.
+    ``notes`` is a state directory for this injection alone. ``running`` returns the member's current processes. ``frozen`` is
+    true if the member is paused.
     """
 
     spec: MemberSpec
@@ -66,25 +68,29 @@ class ActionContext:
 
 
 class ActionHandler(Protocol[C_contra]):
-    """The implementation of one kind of action on a member.
+    """The interface for applying, undoing and measuring one kind of one-off fault action on a member.
 
-    Every method may be called twice, or after a call that was interrupted by a kill. Methods raise EnvironmentProblem.
+    ``condition`` holds the action's parameters. Every method may be called twice, or after a call that was interrupted by a
+    kill. Methods raise EnvironmentProblem.
     """
 
     async def validate(self, context: ActionContext, condition: C_contra) -> None:
-        """Raise EnvironmentProblem if the action is impossible or could not be verified. Called before any change."""
+        """Raise EnvironmentProblem if the fault action is impossible on the member, or its effect could not be verified.
+
+        This is called before anything is changed.
+        """
         ...
 
     async def do(self, context: ActionContext, condition: C_contra) -> None:
-        """Apply the action, and return once it is complete."""
+        """Apply the fault action that ``condition`` describes to the member, and return once it is complete."""
         ...
 
     async def undo(self, context: ActionContext, condition: C_contra) -> None:
-        """Undo the action, even if it was only partly applied, and return once nothing of it remains."""
+        """Undo the fault action on the member, even if it was only partly applied, and return once nothing of it remains."""
         ...
 
     async def measure(self, context: ActionContext, condition: C_contra, *, undone: bool) -> Mapping[Figure, float] | None:
-        """Return measurements of the action's current effect, or None if it has none.
+        """Return measurements of the fault action's current effect on the member, or None if it has no effect.
 
         ``undone`` means that the action was undone, so no effect is expected.
         """

@@ -1,7 +1,8 @@
 """Apply, measure and undo actions on members, recording each on disk first so that any process can undo it.
 
-Each layer has its own directory, with the call that created it and the action's state. When a layer is undone, its record is
-renamed, which needs no disk space. An effect that appears late can then still be recognised and undone again.
+Each application of an action (a layer) has its own directory, with the call that created it and the action's state. When a
+layer is undone, its record is renamed, which needs no disk space. An effect that appears late can then still be recognised and
+undone again.
 """
 
 from __future__ import annotations
@@ -40,7 +41,7 @@ ListProcesses = Callable[[], Mapping[str, tuple[MarkedProcess, ...]]]
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class _Layer:
-    """A recorded action on a member. ``undone`` is true if it has been undone since."""
+    """The on-disk record of one fault action that was applied to a member. ``undone`` is true if it was undone since."""
 
     call: Impose
     context: ActionContext
@@ -48,12 +49,12 @@ class _Layer:
 
     @property
     def handler(self) -> ActionHandler[Any]:
-        """The handler for this layer's kind of action."""
+        """The handler that applies, undoes and measures the recorded kind of fault action."""
         return ACTION_HANDLERS[condition_name(self.call.condition)]
 
 
 class MemberActions:
-    """The actions applied to an environment's members, recorded on disk so that any process can undo them.
+    """The one-off fault actions on an environment's members, recorded on disk so that any process can undo them.
 
     ``folder`` is where they are recorded. ``running`` returns the members' current processes, if the environment knows them.
     """
@@ -63,7 +64,7 @@ class MemberActions:
         self._description, self._running, self._access = description, running, access
 
     async def change(self, call: Impose | Lift, spec: MemberSpec) -> None:
-        """Apply or undo an action on a member, and return once that is complete. The call is idempotent."""
+        """Apply (``Impose``) or undo (``Lift``) a fault action on a member, and wait for it. The call is idempotent."""
         context = self._build_context(spec, hashlib.sha256(call.layer.encode()).hexdigest()[:32])
         known = _load_layer(context)
         if isinstance(call, Lift):
@@ -77,9 +78,9 @@ class MemberActions:
         await handler.do(context, call.condition)
 
     async def seen(self, spec: MemberSpec, *, frozen: bool) -> dict[str, Reading]:
-        """Return the current effect of each recorded layer on a member, including layers that were undone.
+        """Measure the current effect of every fault action recorded for a member, including the undone ones.
 
-        ``frozen`` means that the member is paused.
+        The result is keyed by layer id, which identifies one injection. ``frozen`` means that the member is paused.
         """
         readings = {}
         for layer in self._load_layers(spec):
@@ -91,10 +92,10 @@ class MemberActions:
         return dict(sorted(readings.items()))
 
     async def _adopt_unrecorded_layer(self, call: Lift, context: ActionContext) -> _Layer | None:
-        """Return a layer for a named lever that is in effect but has no local record, or None.
+        """Reconstruct the record of a user-defined action that is in effect on a member but has no local record.
 
-        This happens when a run on another machine applied the lever. The layer is recorded if possible, so that it stays
-        visible until it is undone.
+        This happens when a run on another machine applied the action. The record is saved if possible, so that the action stays
+        visible until it is undone. Returns None if ``call`` names no user-defined action, or the action is not in effect.
         """
         if not call.named:
             return None
@@ -106,9 +107,9 @@ class MemberActions:
         return _Layer(call=impose, context=context, undone=False)
 
     async def _undo(self, layer: _Layer) -> None:
-        """Undo a layer, unless it was undone before and shows no effect.
+        """Undo a recorded fault action, unless it was undone before and shows no effect.
 
-        Other undone layers with the same condition are deleted, because the newest is enough to recognise a late effect.
+        Older records of the same undone action are deleted, because the newest is enough to recognise a late effect.
         """
         if layer.undone and await layer.handler.measure(layer.context, layer.call.condition, undone=True) is None:
             return
@@ -121,13 +122,13 @@ class MemberActions:
                 shutil.rmtree(other.context.notes, ignore_errors=True)
 
     def _load_layers(self, spec: MemberSpec) -> Iterator[_Layer]:
-        """Return all recorded layers of a member, including undone ones."""
+        """Load the records of all fault actions that were applied to a member, including undone ones."""
         folder = self._folder / spec.name
         names = sorted(entry.name for entry in folder.iterdir()) if folder.exists() else []
         return (layer for name in names if (layer := _load_layer(self._build_context(spec, name))) is not None)
 
     def _build_context(self, spec: MemberSpec, name: str) -> ActionContext:
-        """Build the action context for the layer whose directory is called ``name``."""
+        """Build the context for one fault action on a member, whose state directory is called ``name``."""
         return ActionContext(
             spec=spec,
             notes=self._folder / spec.name / name,
@@ -138,7 +139,10 @@ class MemberActions:
 
     @staticmethod
     def _save_call(state_dir: Path, call: Impose) -> None:
-        """Record a call durably in a fresh state directory, before it is applied. Raises EnvironmentProblem."""
+        """Durably record a request to apply a fault action in a fresh state directory, before it is applied.
+
+        Raises EnvironmentProblem.
+        """
         try:
             shutil.rmtree(state_dir, ignore_errors=True)
             state_dir.mkdir(parents=True, mode=0o700)
@@ -149,7 +153,10 @@ class MemberActions:
 
 
 def _load_layer(context: ActionContext) -> _Layer | None:
-    """Load a layer's record, or return None if there is none. An incomplete record means that it was never applied."""
+    """Load the record of a fault action from its state directory, or return None if there is no record.
+
+    An incomplete record means that the action was never applied.
+    """
     for name in (_DONE, _UNDONE):
         try:
             call = decode((context.notes / name).read_bytes(), Impose)

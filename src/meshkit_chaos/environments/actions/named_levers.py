@@ -24,10 +24,13 @@ _POLL_INTERVAL_S: Final = 0.05
 
 
 class NamedLeverHandler:
-    """The action handler that runs the user-defined commands of a ``NamedLever``."""
+    """The handler that applies and undoes a custom fault (a named lever) by running the user's own commands."""
 
     async def validate(self, context: ActionContext, condition: NamedLever) -> None:
-        """Raise EnvironmentProblem if the lever's check already passes, because it could then not show any effect."""
+        """Raise EnvironmentProblem if the check of a user-defined action already passes before the action runs.
+
+        The check could then not show that the action took effect.
+        """
         lever = _get_lever(context, condition)
         if (await _run_lever_check(context, lever)).ok:
             raise EnvironmentProblem(
@@ -37,20 +40,20 @@ class NamedLeverHandler:
             )
 
     async def do(self, context: ActionContext, condition: NamedLever) -> None:
-        """Run the lever's command, unless its check shows that it is already in effect."""
+        """Run the command of a user-defined action, unless its check shows that the action is already in effect."""
         lever = _get_lever(context, condition)
         if not (await _run_lever_check(context, lever)).ok:
             await _run_and_verify(context, condition, lever.do, undoes=False)
 
     async def undo(self, context: ActionContext, condition: NamedLever) -> None:
-        """Run the lever's undo command, if it has one, even if no effect is visible yet."""
+        """Run the undo command of a user-defined action, if it has one, even if no effect is visible yet."""
         if argv := _get_lever(context, condition).undo:
             await _run_and_verify(context, condition, argv, undoes=True)
 
     async def measure(self, context: ActionContext, condition: NamedLever, *, undone: bool) -> Mapping[Figure, float] | None:
-        """Return an empty mapping if the lever's check passes, and None if it fails.
+        """Check whether a user-defined action is in effect: return an empty mapping if so, and None if not.
 
-        If the check of an active lever times out, the effect is reported as unobservable.
+        If the check of an action that was not ``undone`` times out, the effect is reported as unobservable.
         """
         lever = _get_lever(context, condition)
         if undone and not lever.undo:
@@ -64,7 +67,10 @@ class NamedLeverHandler:
 
 
 def _get_lever(context: ActionContext, condition: NamedLever) -> NamedLeverDescription:
-    """Return the definition of a named lever. Raises EnvironmentProblem if the environment has none by that name."""
+    """Return the definition of a user-defined action (named lever) from the environment file.
+
+    Raises EnvironmentProblem if the environment has no action by that name.
+    """
     lever = context.description.named_levers.get(condition.name)
     if lever is None:
         available = ", ".join(context.description.named_levers) or "none"
@@ -74,12 +80,15 @@ def _get_lever(context: ActionContext, condition: NamedLever) -> NamedLeverDescr
 
 
 async def _run_lever_check(context: ActionContext, lever: NamedLeverDescription) -> CheckResult:
-    """Run the check that shows whether a named lever is in effect on the member."""
+    """Run the check that shows whether a user-defined action (named lever) is in effect on the member."""
     return await context.access.check(context.spec.name, lever.check, min(lever.within, _CHECK_TIMEOUT))
 
 
 async def _run_and_verify(context: ActionContext, condition: NamedLever, argv: tuple[str, ...], *, undoes: bool) -> None:
-    """Run a lever's do or undo command and wait until its check confirms the change, all within the lever's timeout."""
+    """Run the do or undo command of a user-defined action, and wait until the action's check confirms the change.
+
+    Both must finish within the action's timeout, or EnvironmentProblem is raised.
+    """
     lever, clock = _get_lever(context, condition), SystemClock()
     what = f"the {'undo of the ' if undoes else ''}action {condition.name} of {context.spec.name}"
     deadline = clock.monotonic_ns() + lever.within.ns

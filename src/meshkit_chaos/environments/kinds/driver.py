@@ -38,11 +38,14 @@ class StandingEnvironment(Environment, Protocol):
 
     @property
     def same_boot(self) -> bool:
-        """Whether the saved state can still describe the running members, which is not so for local ones after a reboot."""
+        """Whether the saved state can still describe the running members.
+
+        This is false for members on this machine if it has rebooted since the state was saved.
+        """
         ...
 
     def allow(self, commands: Allowlist) -> None:
-        """Add commands to the environment's allowlist."""
+        """Add commands to the list of user-configured commands that the environment is allowed to run."""
         ...
 
     async def observe_each(self) -> dict[str, MemberState | EnvironmentProblem]:
@@ -50,7 +53,10 @@ class StandingEnvironment(Environment, Protocol):
         ...
 
     async def quiesce(self) -> tuple[str, ...]:
-        """Stop everything that a dead runner left acting on the members, and describe what could not be stopped."""
+        """Stop the commands and helpers that a crashed runner left acting on the members.
+
+        Returns a message for each one that could not be stopped.
+        """
         ...
 
 
@@ -111,15 +117,16 @@ class Driver:
         )
 
     def kill_members(self, marker: str, *, data: str) -> None:
-        """Kill the members that a dead runner deployed, using only the marker and the data directory ``data``.
+        """Kill the members that a crashed runner deployed, without using the environment's saved state.
 
-        This is called before the saved state is read, because reading it may fail.
+        ``marker`` is the unique id that tags the environment's processes, and ``data`` is its data directory. This is called
+        before the saved state is read, because reading it may fail.
         """
 
     async def sweep(self, description: EnvironmentDescription, *, marker: str, data: str) -> tuple[str, ...]:
-        """Tear down a deployment whose saved state is lost, and return a description of each leftover.
+        """Tear down a deployed environment whose saved state is lost, and describe each resource that remains.
 
-        ``data`` is its data directory, according to the journal.
+        ``marker`` is the unique id that tags its resources. ``data`` is its data directory, according to the run's journal.
         """
         return (f"the saved state of {description.name} is missing, so resources with the marker {marker} cannot be found",)
 
@@ -142,7 +149,7 @@ class Driver:
         return ()
 
     def find_plan_warnings(self, plans: Sequence[Plan]) -> Iterable[str]:
-        """Return warnings about conditions that let these plans run here but may keep them from passing.
+        """Return warnings about anything on this machine that lets the planned runs start but may keep them from passing.
 
         ``plans`` has at least one plan.
         """
@@ -197,7 +204,10 @@ def require_supported_faults(plan: Plan) -> None:
 
 
 def require_complete_plugin(environment: object, kind: str) -> None:
-    """Raise PluginError if a plug-in's environment lacks a method. Otherwise only the watchdog might notice, during a fault."""
+    """Raise PluginError if the environment object of a plug-in lacks a method of the environment protocols.
+
+    Otherwise only the watchdog might notice, during a fault.
+    """
     required = (name for protocol in (Environment, StandingEnvironment) for name in vars(protocol) if not name.startswith("_"))
     if kind not in KINDS and (missing := [name for name in required if not hasattr(environment, name)]):
         raise PluginError(

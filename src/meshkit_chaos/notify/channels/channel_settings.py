@@ -16,8 +16,9 @@ if TYPE_CHECKING:
 class Channel(Struct, frozen=True, kw_only=True):
     """The base class for the settings of a notification channel, with defaults filled in.
 
-    ``keeps_tickets``: the channel is an issue tracker, which has one ticket for each failure cause and accepts only events that
-    have a cause and an end. ``forgets``: the channel treats a failure as over unless it is sent again each time that it occurs.
+    ``keeps_tickets``: the channel is an issue tracker, which has one ticket for each recurring failure and accepts only events
+    about a failure that can later recover. ``forgets``: the channel treats a failure as over unless it is sent again each time
+    that it occurs.
     """
 
     keeps_tickets: ClassVar[bool] = False

@@ -60,7 +60,10 @@ class ChannelKeys(StrictModel):
         """Convert the parsed keys to the settings of the channel ``name``, with defaults filled in."""
 
     def lint(self, *, at: Location) -> None:
-        """Report problems that schema validation does not catch. ``at`` is the position of the keys in the file."""
+        """Report problems in a channel's YAML keys that schema validation misses, such as a certificate without its key.
+
+        ``at`` is the position of the keys in the routes file.
+        """
         if self.tls is not None and (self.tls.certificate is None) != (self.tls.key_file is None):
             at.child("tls").report("MC403", "a client certificate and its key must be set together", hint="set both")
 
@@ -95,7 +98,7 @@ def lint_url(url: str | None, *, at: Location) -> None:
 
 
 def lint_login(user: str | None, password: object, *, at: Location) -> None:
-    """Report a user without a password, or a password without a user."""
+    """Report a lint error at the file position ``at`` if only one of a channel's ``user`` and ``password`` is set."""
     if (user is None) != (password is None):
         at.report("MC403", "`user` needs `password`, and `password` needs `user`", hint="set both")
 

@@ -13,7 +13,7 @@ DEFAULT_TIMEOUT: Final = "10s"
 
 
 class ServerReach(Struct, frozen=True, kw_only=True):
-    """The timeout and TLS files for connecting to a channel's server."""
+    """The timeout and TLS files for connecting to a notification channel's server."""
 
     timeout: Duration = Duration.parse(DEFAULT_TIMEOUT)
     tls: TlsFiles | None = None

@@ -25,7 +25,7 @@ class OwnerText(StrictModel):
     teams: Line | None = optional_key("The email address that identifies the user in Teams.", examples=["ann@example.com"])
 
     def settings(self, name: str) -> Owner:
-        """Convert the parsed accounts to the ``Owner`` with this name."""
+        """Convert the parsed YAML keys to an ``Owner``: the person or team ``name``, with an account for each channel."""
         return Owner(name=name, **{channel: account for channel, account in vars(self).items() if account})
 
 

@@ -72,7 +72,10 @@ class ChannelText(StrictModel):
         return channel
 
     def lint(self, *, at: Location) -> None:
-        """Report problems that schema validation does not catch. ``at`` is the position of the channel in the file."""
+        """Report problems in a channel's YAML keys that schema validation does not catch.
+
+        ``at`` is the position of the channel in the routes file.
+        """
         getattr(self, self._kind()).lint(at=at.child(self._kind()))
 
     def _kind(self) -> str:
@@ -81,9 +84,10 @@ class ChannelText(StrictModel):
 
 
 def channel_grammar(channels: object, *, at: Location) -> type[ChannelText] | None:
-    """Return the grammar of a channel, extended with the plug-ins that the raw ``channels`` list uses as keys.
+    """Return the model that validates a notification channel in the routes file, including plug-in channel kinds.
 
-    Returns None, after reporting the error, if a plug-in cannot be loaded.
+    A key is added for each installed plug-in that the unvalidated ``channels`` list uses. Returns None, after reporting the
+    error at the file position ``at``, if a plug-in cannot be loaded.
     """
     plugins: dict[str, Any] = {}
     for number, channel in enumerate(channels if isinstance(channels, list) else ()):
@@ -99,6 +103,10 @@ def channel_grammar(channels: object, *, at: Location) -> type[ChannelText] | No
 
 
 def _checked_keys(keys: object) -> type[ChannelKeys]:
+    """Return the class that a channel plug-in exports, after checking that it can validate the channel's YAML keys.
+
+    Raises TypeError unless it is a concrete subclass of ``ChannelKeys``.
+    """
     if not (isinstance(keys, type) and issubclass(keys, ChannelKeys)) or inspect.isabstract(keys):
         raise TypeError("expected a subclass of meshkit_chaos.plugins.channels.ChannelKeys with a `settings` method")
     core_schema_of(keys)

@@ -24,14 +24,21 @@ def stamp(seconds: float) -> str:
 
 
 class Store:
-    """The leases by scope, saved in a file. ``until`` is a Unix time, because the file outlives the process."""
+    """A store of leader leases by scope, which is saved in a file.
+
+    A lease's expiry (``until``) is a Unix time, because the file outlives the process.
+    """
 
     def __init__(self, file: Path) -> None:
+        """Load the leader leases from ``file``, or start with none if it does not exist."""
         self.file, self.lock = file, threading.Lock()
         self.leases: dict[str, dict[str, Any]] = json.loads(file.read_text("utf-8")) if file.exists() else {}
 
     def answer(self, action: str, asked: dict[str, Any]) -> dict[str, Any]:
-        """Acquire, renew, release or get a lease as far as allowed, and return it with its remaining seconds."""
+        """Acquire, renew, release or get a leader lease as far as allowed, and return it with its remaining seconds.
+
+        ``asked`` is the JSON request, with the lease's scope, the requesting node and the duration.
+        """
         now = asked.get("now", time.time())
         with self.lock:
             lease = self.leases.setdefault(asked["scope"], {"leaderId": "", "fenceToken": 0, "until": 0.0, "since": 0.0})

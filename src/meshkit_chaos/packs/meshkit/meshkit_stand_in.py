@@ -107,6 +107,7 @@ class Metrics:
     """
 
     def __init__(self) -> None:
+        """Start with no recorded metrics."""
         self._lock = threading.Lock()
         self._values: dict[str, dict[tuple[str, str], float]] = {}
 
@@ -116,17 +117,17 @@ class Metrics:
         return ",".join(f'{key}="{value}"' for key, value in {**scope, **labels}.items())
 
     def set(self, name: str, value: float, **labels: str) -> None:
-        """Set a gauge."""
+        """Set the gauge ``name`` with the given labels to a value."""
         with self._lock:
             self._values.setdefault(name, {})["", self._labels(name, labels)] = value
 
     def add(self, name: str, value: float = 1, **labels: str) -> None:
-        """Increment a counter."""
+        """Increase the counter ``name`` with the given labels by a value."""
         with self._lock:
             self._add(name, "", self._labels(name, labels), value)
 
     def _add(self, name: str, ending: str, labels: str, value: float) -> None:
-        """Add to the series with the name suffix ``ending``. The caller must hold the lock."""
+        """Add a value to one metric series. ``ending`` is a name suffix such as ``_sum``. The caller must hold the lock."""
         values = self._values.setdefault(name, {})
         values[ending, labels] = values.get((ending, labels), 0) + value
 
@@ -178,7 +179,7 @@ METRICS = Metrics()
 
 
 def exported(instrument: str) -> str:
-    """Return the name under which an instrument appears on the metrics page."""
+    """Return the Prometheus metric name of an OpenTelemetry instrument, in the style that ``MESH_NAMES`` selects."""
     kind, unit, _ = INSTRUMENTS[instrument]
     match setting("NAMES", "otel"):
         case "plain":
@@ -209,6 +210,10 @@ class Gossip:
     """
 
     def __init__(self, name: str, times: Times, faults: frozenset[str]) -> None:
+        """Set up gossip for the node ``name``, which knows only itself at first.
+
+        ``times`` holds the protocol's intervals, and ``faults`` the deliberate bugs to enable.
+        """
         self.name, self.times, self.faults = name, times, faults
         endpoint = f"{setting('HOST', '127.0.0.1')}:{setting('GOSSIP_PORT')}"
         self.seeds = [seed for seed in setting("SEEDS").split(",") if seed not in {"", endpoint}]
@@ -273,7 +278,7 @@ class Gossip:
         self._count()
 
     def alive(self) -> list[str]:
-        """Return the sorted names of the live nodes. With ``slow-join``, new nodes appear only after a delay."""
+        """Return the sorted names of the live nodes. With the deliberate bug ``slow-join``, new nodes appear late."""
         known_for = self.times.join if "slow-join" in self.faults else 0
         now = time.monotonic()
         with self.lock:
@@ -377,6 +382,10 @@ class Leadership:
     """Leader election through the control plane's single lease, which the lease store expires by its own clock."""
 
     def __init__(self, gossip: Gossip, times: Times, faults: frozenset[str]) -> None:
+        """Set up leader election for a node that knows no lease yet.
+
+        ``times`` holds the protocol's intervals, and ``faults`` the deliberate bugs to enable.
+        """
         self.gossip, self.name, self.times, self.faults = gossip, gossip.name, times, faults
         self.token: dict[str, Any] | None = None
         self.until = self.refused = 0.0
@@ -386,7 +395,7 @@ class Leadership:
         self._lock = threading.RLock()
 
     def tokens(self) -> list[dict[str, Any]]:
-        """Return the current lease as a list for ``/control/leaders``.
+        """Return the current leader lease as a list of at most one item, for the endpoint ``/control/leaders``.
 
         The list is empty once the lease has expired, even while a request to the store is pending.
         """
@@ -401,7 +410,10 @@ class Leadership:
         return self._left() <= 0
 
     def _left(self) -> float:
-        """Return the lease's remaining seconds according to the store, or to the local clock with ``local-clock``."""
+        """Return the seconds until the leader lease expires, according to the lease store.
+
+        With the deliberate bug ``local-clock``, the node's own clock is used instead.
+        """
         if "local-clock" in self.faults and self.token is not None:
             return datetime.fromisoformat(self.token["expiresAt"]).timestamp() - time.time()
         return self.until - time.monotonic()
@@ -634,6 +646,7 @@ def main() -> None:
     tellers = ThreadPoolExecutor(8)
 
     def round_of_gossip() -> None:
+        """Send this node's view of the membership to a few random live peers, in background threads."""
         for endpoint in gossip.targets():
             tellers.submit(gossip.tell, endpoint)
 

@@ -24,9 +24,10 @@ from meshkit_chaos.pipelines.settings import Cluster
 
 
 class Azure(CiPlatform):
-    """Azure Pipelines."""
+    """The support for Azure Pipelines as a CI platform: its pipeline syntax, logging commands and approvals."""
 
     def parse(self, root: YamlNode, *, path: str, lines: tuple[str, ...]) -> PipelineDefinition | None:
+        """Return the jobs and steps of an Azure pipeline or template, or None if the YAML file is neither."""
         if all(root.child(key) is None for key in ("stages", "jobs", "steps", "extends")):
             return None
         return PipelineDefinition(
@@ -34,36 +35,49 @@ class Azure(CiPlatform):
         )
 
     def shell_options(self, step: PipelineStep) -> tuple[bool, bool]:
+        """Return whether a step's script runs with ``errexit`` and with ``pipefail``. Azure sets neither."""
         return False, False
 
     def find_specific_problems(self, definition: PipelineDefinition) -> tuple[Problem, ...]:
+        """Return no problems, because there are no pipeline checks that apply only to Azure."""
         return ()
 
     def release_condition(self, job: Job, gates: Mapping[str, Job]) -> str:
+        """Return the ``condition:`` line that runs ``job`` only if the release gate job that it depends on succeeded."""
         return f"condition: eq(dependencies.{min(gates.keys() & set(job.needs))}.result, 'Succeeded')"
 
     def can_succeed_undecided(self, gate: Job) -> bool:
+        """Return False, because on Azure a release gate job cannot succeed without having reached a decision."""
         return False
 
     def unique_artifact_hint(self, definition: PipelineDefinition, job: Job, step: PipelineStep, name: str) -> str:
+        """Return a hint on adding the attempt number to an artifact's name, so that a rerun can publish it again."""
         return f"artifact: {name}-$(System.StageAttempt)-$(System.JobAttempt), and download {name}-*/**"
 
     def annotation(self, level: Level, line: str) -> str:
+        """Return the Azure logging command that shows a line of text as an error or a warning."""
         return f"##vso[task.logissue type={level}]{line.replace('%', '%AZP25')}"
 
     def publish_summary(self, markdown: Path) -> str:
+        """Return the Azure logging command that shows a Markdown file on the pipeline run's summary page."""
         return f"##vso[task.uploadsummary]{markdown.resolve()}\n"
 
     def approver(self, approvals: bytes, *, environment: str, authors: tuple[str, ...]) -> str:
+        """Return who, other than the ``authors``, approved a pipeline run, given Azure's list of approvals as JSON.
+
+        Raises UsageError if ``environment`` is given, because Azure's approvals do not name one.
+        """
         if environment:
             message = "--environment is not supported for Azure, whose approvals do not name an environment"
             raise UsageError(message, hint="remove --environment")
         return azure_approver(approvals, authors=authors)
 
     def secret_name_problem(self, name: str) -> None:
+        """Return None, because no secret name is rejected for Azure."""
         return None
 
     def cluster_secret_notes(self, cluster: Cluster) -> Iterator[str]:
+        """Yield instructions for storing a cluster's secrets in an Azure variable group and as secure files."""
         group = f"chaos-cluster-{cluster.id}"
         if cluster.secrets:
             yield f"{cluster.id}: give the variable group {group} the secret variables {', '.join(cluster.secrets)}"
@@ -71,6 +85,7 @@ class Azure(CiPlatform):
             yield f"{cluster.id}: upload the secure file {group}.{name}"
 
     def repository_notes(self, repository: Path) -> tuple[str, ...]:
+        """Return no warnings, because nothing in a repository is known to keep the generated Azure pipelines from running."""
         return ()
 
 

@@ -30,9 +30,10 @@ UPLOAD_PAGES: Final = "actions/upload-pages-artifact@"
 
 
 class GitHub(CiPlatform):
-    """GitHub Actions, on github.com or an Enterprise Server."""
+    """The support for GitHub Actions as a CI platform, on github.com or an Enterprise Server."""
 
     def parse(self, root: YamlNode, *, path: str, lines: tuple[str, ...]) -> PipelineDefinition | None:
+        """Return the jobs and steps of a GitHub workflow or composite action, or None if the YAML file is neither."""
         if (node := root.child("jobs")) is not None and isinstance(node.data, dict):
             jobs = tuple(_parse_jobs(root))
         elif node_at(root, "runs", "steps") is not None:
@@ -43,19 +44,27 @@ class GitHub(CiPlatform):
         return PipelineDefinition(path=path, platform=self.name, reusable=reusable, jobs=jobs, root=root, lines=lines)
 
     def shell_options(self, step: PipelineStep) -> tuple[bool, bool]:
+        """Return whether GitHub runs a step's script with ``errexit``, and whether with ``pipefail``."""
         errexit = "{0}" not in step.shell or re.search(r"\s-\w*e", step.shell) is not None
         return errexit, step.shell == "bash" or "pipefail" in step.shell
 
     def find_specific_problems(self, definition: PipelineDefinition) -> Iterator[Problem]:
+        """Run the pipeline checks that apply only to GitHub Actions, such as the check for unpinned actions."""
         return github_problems(definition)
 
     def release_condition(self, job: Job, gates: Mapping[str, Job]) -> str:
+        """Return the ``if:`` line that runs ``job`` only if the jobs that it needs succeeded and their release gates opened."""
         return release_condition(job, gates)
 
     def can_succeed_undecided(self, gate: Job) -> bool:
+        """Return whether a release gate job can succeed without a decision, which is so if it calls another workflow."""
         return bool(called_file(gate))  # a called workflow succeeds even if its jobs were skipped
 
     def unique_artifact_hint(self, definition: PipelineDefinition, job: Job, step: PipelineStep, name: str) -> str | None:
+        """Return a hint on adding the attempt number to an artifact's name, so that a rerun can publish it again.
+
+        Return None for an Enterprise Server, where a rerun can reuse the name.
+        """
         if targets_enterprise_server(definition):
             return None
         unique = f"{name}-${{{{ github.run_attempt }}}}"
@@ -65,9 +74,11 @@ class GitHub(CiPlatform):
         return f"name: {unique}, {output} `artifact_name: ${{{{ needs.{job.id}.outputs.pages }}}}`"
 
     def annotation(self, level: Level, line: str) -> str:
+        """Return the GitHub workflow command that shows a line of text as an error or a warning."""
         return f"::{level} title=meshkit-chaos::{line.replace('%', '%25')}"
 
     def publish_summary(self, markdown: Path) -> str:
+        """Append a Markdown file to the GitHub job summary. Return "", because this needs no workflow command."""
         if page := os.environ.get("GITHUB_STEP_SUMMARY"):
             with Path(page).open("ab") as file:
                 file.write(markdown.read_bytes())
@@ -76,20 +87,29 @@ class GitHub(CiPlatform):
         return ""
 
     def approver(self, approvals: bytes, *, environment: str, authors: tuple[str, ...]) -> str:
+        """Return who, other than the ``authors``, approved the deployment environment, given GitHub's approvals as JSON.
+
+        Raises UsageError if ``environment`` is empty.
+        """
         if not environment:
             hint = "pass the name of the GitHub deployment environment whose approval should count"
             raise UsageError("--environment is missing", hint=hint)
         return github_approver(approvals, environment=environment, authors=authors)
 
     def secret_name_problem(self, name: str) -> str | None:
+        """Return a hint if GitHub reserves this secret name, and otherwise None."""
         reserved = name.upper().startswith("GITHUB_") and name != self.job_token
         return "rename the variable, because GitHub reserves names that start with GITHUB_" if reserved else None
 
     def cluster_secret_notes(self, cluster: Cluster) -> Iterator[str]:
+        """Yield instructions for storing a cluster's secrets in a GitHub deployment environment."""
         if names := (*cluster.secret_files, *cluster.secrets):
             yield f"{cluster.id}: give the GitHub environment chaos-cluster-{cluster.id} the secrets {', '.join(names)}"
 
     def repository_notes(self, repository: Path) -> Iterator[str]:
+        """Yield a warning if the repository may be on a GitHub Enterprise Server, where the generated
+        workflows need changes.
+        """
         if host := _self_hosted_origin(repository):
             yield (
                 f"if {host} is a GitHub Enterprise Server, it supports neither these artifact actions nor `queue`, and has no "
@@ -153,6 +173,7 @@ def _parse_jobs(root: YamlNode) -> Iterator[Job]:
 
 
 def _parse_step(node: YamlNode, default_shell: str) -> PipelineStep:
+    """Parse one step of a GitHub job into its script and its shell, which is ``default_shell`` if the step names none."""
     return PipelineStep(
         node=node,
         script=node.child("run") or node_at(node, "with", "script"),

@@ -37,7 +37,10 @@ def github_problems(definition: PipelineDefinition) -> Iterator[Problem]:
 
 
 def release_condition(job: Job, gates: Mapping[str, Job]) -> str:
-    """Return the ``if:`` line that runs a job only if all jobs that it needs succeeded and their gates opened."""
+    """Return the ``if:`` line that runs a GitHub job only if all jobs that it needs succeeded and allowed the release.
+
+    ``gates`` holds the jobs that check the release gate, by id.
+    """
     terms = ["!cancelled()"]
     for name in job.needs:
         terms.append(f"needs.{name}.result == 'success'")
@@ -70,7 +73,7 @@ def _find_skipped_releases(definition: PipelineDefinition) -> Iterator[Problem]:
 
 
 def _can_open_after_skip(gate: Job) -> bool:
-    """Return whether a gate job can succeed although a job before it, or inside its workflow, was skipped."""
+    """Return whether a release gate job can succeed although a job before it, or inside its workflow, was skipped."""
     return bool(called_file(gate)) or (bool(gate.needs) and gate.condition is not None and always_runs(gate.condition))
 
 
@@ -109,7 +112,7 @@ def _find_gates_without_output(definition: PipelineDefinition) -> Iterator[Probl
 
 
 def _find_dropped_runs(definition: PipelineDefinition) -> Iterator[Problem]:
-    """Find run and notification jobs that their concurrency group can cancel while they are waiting."""
+    """Find GitHub jobs that run scenarios or notify, and that their concurrency group can cancel while they wait."""
     for job in definition.jobs:
         group = job.node.child("concurrency")
         if group is None or not runs_command(job, "run", "notify send", "notify watch"):

@@ -19,7 +19,10 @@ Level = Literal["error", "warning"]
 
 @dataclass(frozen=True, kw_only=True)
 class CiPlatform(ABC):
-    """A CI platform. Its templates are in ``pipelines/templates/NAME``."""
+    """The interface to a CI platform, such as GitHub Actions, for generating, parsing and checking its pipelines.
+
+    Its templates are in ``pipelines/templates/NAME``.
+    """
 
     name: str
     title: str
@@ -65,11 +68,14 @@ class CiPlatform(ABC):
 
     @abstractmethod
     def release_condition(self, job: Job, gates: Mapping[str, Job]) -> str:
-        """Return the YAML line that runs ``job`` only if the gates that it needs have opened."""
+        """Return the YAML line that runs the CI job ``job`` only if the release gates that it depends on have opened."""
 
     @abstractmethod
     def can_succeed_undecided(self, gate: Job) -> bool:
-        """Return whether a gate job can succeed without a decision, so that a release must also check its output ``open``."""
+        """Return whether a release gate job can succeed without a decision on this CI platform.
+
+        If so, a release job must also check the gate job's output ``open``.
+        """
 
     @abstractmethod
     def unique_artifact_hint(self, definition: PipelineDefinition, job: Job, step: PipelineStep, name: str) -> str | None:
@@ -77,7 +83,10 @@ class CiPlatform(ABC):
 
     @abstractmethod
     def annotation(self, level: Level, line: str) -> str:
-        """Return the log line that shows ``line`` as an annotation. The text must not be able to issue a command."""
+        """Return the CI logging command that shows ``line`` as an error or a warning on the pipeline run's page.
+
+        The text must not be able to issue a command.
+        """
 
     @abstractmethod
     def publish_summary(self, markdown: Path) -> str:
@@ -92,11 +101,11 @@ class CiPlatform(ABC):
 
     @abstractmethod
     def secret_name_problem(self, name: str) -> str | None:
-        """Return a hint if the platform cannot have a secret with this name."""
+        """Return a hint on renaming a secret if the CI platform does not allow its name, and otherwise None."""
 
     @abstractmethod
     def cluster_secret_notes(self, cluster: Cluster) -> Iterable[str]:
-        """Explain where to create the secrets of one cluster."""
+        """Return instructions on where to create the CI secrets that one cluster's job needs."""
 
     @abstractmethod
     def repository_notes(self, repository: Path) -> Iterable[str]:

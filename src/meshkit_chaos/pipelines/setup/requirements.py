@@ -76,7 +76,10 @@ def _unmet_by_runner(environment: EnvironmentDescription, settings: PipelineSett
 
 
 def _describe_command_count(environment: EnvironmentDescription, scenario_file: Path) -> str:
-    """Return a phrase that counts the commands that require ``--allow-commands``, or "" if there are none."""
+    """Return a phrase such as "2 commands from your YAML files", or "" if there are none.
+
+    It counts the external commands in the environment and the scenarios that need ``--allow-commands``.
+    """
     uses = environment_commands(environment)
     if scenario_file.is_file():
         scenarios = load_scenarios(scenario_file.read_bytes(), path=str(scenario_file), environment=environment).value
@@ -109,7 +112,10 @@ def _format_with_package(program: str) -> str:
 
 
 def _lacks_extra(settings: PipelineSettings, extra: str) -> bool:
-    """Return whether the install commands install ``meshkit-chaos`` without this extra. Returns False if unclear."""
+    """Return whether the pipeline's install commands install ``meshkit-chaos`` without this optional pip extra.
+
+    The result is False if that is unclear.
+    """
     installs = [found["extras"] or "" for line in settings.install for found in _OWN_PACKAGE.finditer(line)]
     installed_separately = any(
         name in line for line in settings.install for name in {"lab": ["etcd"], "network": ["pyroute2"]}[extra]

@@ -16,9 +16,10 @@ from meshkit_chaos.scenario.metric_sources import SecretRef
 
 
 def load_route_secrets(path: Path, platform: str) -> dict[str, object]:
-    """Return the pipeline settings ``secrets`` and ``tickets`` for the channels of a routes file.
+    """Return the CI secrets that the notification channels of a routes file need, as pipeline settings.
 
-    GitHub's own token is not listed among the secrets, because every job has it.
+    ``secrets`` lists their names. GitHub's own token is not listed, because every job has it, and ``tickets`` is whether a
+    channel uses it.
     """
     from meshkit_chaos.notify.routes_loader import load_routing  # noqa: PLC0415  # start-up time
 

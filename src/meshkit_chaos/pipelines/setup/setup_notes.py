@@ -50,16 +50,19 @@ def list_setup_notes(platform: str, settings: PipelineSettings, folder: Path) ->
 
 
 def _with_cluster_runners(settings: PipelineSettings, environment: str) -> PipelineSettings:
-    """Return the settings with ``runs_on`` set, if every cluster of the environment has its own runner.
+    """Return the pipeline settings with ``runs_on`` set, if every cluster of an environment has its own CI runner.
 
-    What hosted runners lack is irrelevant in that case.
+    The software that hosted runners lack is then irrelevant, and is not reported.
     """
     runners = [cluster.runs_on for cluster in settings.clusters if cluster.environment == environment]
     return structs.replace(settings, runs_on=runners[0]) if runners and all(runners) else settings
 
 
 def _cluster_notes(platform: str, settings: PipelineSettings, policy: Path) -> Iterator[str]:
-    """Yield notes on each cluster's secrets, and on clusters whose results the gate policy does not require."""
+    """Yield setup instructions for the clusters in a CI matrix.
+
+    They explain where to create each cluster's secrets, and name the clusters whose results the gate policy does not require.
+    """
     for cluster in settings.clusters:
         yield from PLATFORMS[platform].cluster_secret_notes(cluster)
     loaded = load_policy(policy.read_bytes(), path=str(policy)).value if policy.is_file() else None
@@ -74,7 +77,7 @@ def _missing_files(settings: PipelineSettings, folder: Path) -> list[str]:
 
 
 def _has_schedule(policy: Path) -> bool:
-    """Return whether the policy has a nightly schedule.
+    """Return whether a release gate policy file defines a schedule for the nightly run.
 
     A missing or invalid policy counts as having one, because it is reported elsewhere.
     """

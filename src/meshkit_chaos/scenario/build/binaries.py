@@ -16,13 +16,15 @@ from meshkit_chaos.scenario.templates import TemplateNames
 
 
 def build_binary_descriptions(texts: dict[str, BinaryText] | None) -> dict[str, BinaryDescription]:
+    """Build the description of each executable under an environment file's ``binaries`` key, by name."""
     return {name: build_value(BinaryDescription, text, name=name, path=text.path) for name, text in (texts or {}).items()}
 
 
 def lint_command(arguments: tuple[str, ...], *, at: Location, known: TemplateNames, binaries: frozenset[str]) -> None:
-    """Lint the templates in a command, and require ``${binary.NAME}`` to be the whole first argument.
+    """Lint the ``${…}`` templates in a command, and require ``${binary.NAME}`` to be the whole first argument.
 
-    A wrapper program in front of the binary could run something other than the verified file.
+    A wrapper program in front of the binary could run something other than the verified file. ``at`` is the command's location
+    in the YAML file. ``known`` and ``binaries`` are the names that its templates may use.
     """
     for number, argument in enumerate(arguments):
         place = at.child(number)
@@ -40,7 +42,7 @@ def lint_command(arguments: tuple[str, ...], *, at: Location, known: TemplateNam
 
 
 def lint_binaries(description: EnvironmentDescription, at: Location) -> None:
-    """Report binary paths with templates other than variables, and build commands with any template."""
+    """Lint the ``binaries`` of an environment file: a path may use only ``${var.…}``, and a build command no template."""
     variables = TemplateNames(
         ports=frozenset(),
         joined=frozenset(),

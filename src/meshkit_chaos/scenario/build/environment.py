@@ -24,12 +24,15 @@ from meshkit_chaos.scenario.templates import TemplateNames, template_references
 
 
 def build_named_levers(texts: dict[str, NamedLeverText] | None) -> dict[str, NamedLeverDescription]:
-    """Build the custom actions of an environment, by name."""
+    """Build the user-defined actions (``named_levers``) of an environment file from their YAML settings, by name."""
     return {name: text.value() for name, text in (texts or {}).items()}
 
 
 def lint_named_levers(description: EnvironmentDescription, at: Location) -> None:
-    """Report invalid templates and checks in custom actions. ``at`` is the root of the environment file."""
+    """Report invalid ``${…}`` templates and checks in an environment file's user-defined actions (``named_levers``).
+
+    ``at`` is the root of the environment file.
+    """
     known = template_names_of(description)
     for name, lever in description.named_levers.items():
         place = at.child("named_levers", name)
@@ -75,7 +78,7 @@ def build_environment_description(text: EnvironmentText, *, at: Location, path: 
 
 
 def _lint_templates(text: EnvironmentText, description: EnvironmentDescription, at: Location) -> None:
-    """Report invalid templates under ``env`` and ``joined``."""
+    """Report invalid ``${…}`` templates under the ``env`` and ``joined`` keys of an environment file."""
     known = template_names_of(description)
     for name, value in (text.env or {}).items():
         lint_template(value, at=at.child("env", name), known=known)
@@ -85,7 +88,10 @@ def _lint_templates(text: EnvironmentText, description: EnvironmentDescription, 
 
 
 def _lint_joined(joined: JoinedTemplate, description: EnvironmentDescription, *, at: Location, known: TemplateNames) -> None:
-    """Check that a ``joined`` entry names existing members, and that its template is valid for all of them."""
+    """Lint a ``joined`` entry of an environment file: a string, such as a peer list, with one item per member.
+
+    The members that it names must exist, and its item template must be valid for all of them.
+    """
     members = {member.name: member for member in description.members}
     for number, name in enumerate(joined.of):
         if name not in members:
@@ -112,7 +118,7 @@ def _lint_checks(text: EnvironmentText, description: EnvironmentDescription, at:
 
 
 def _lint_secrets(text: EnvironmentText, at: Location) -> None:
-    """Report secrets that share a name with a variable, or are used in values that the results record."""
+    """Lint an environment file's secrets: none may share a variable's name, or appear in a value that results record."""
     secrets = text.secrets or {}
     for name in secrets:
         if name in (text.vars or {}):

@@ -11,9 +11,9 @@ from meshkit_chaos.faults.catalogue import plugin_error
 
 
 def resolve_fault_parameters(kind: str, given: Mapping[str, ParameterValue], *, at: Location) -> dict[str, ParameterValue]:
-    """Return a step's fault parameters with defaults applied, and report an unknown fault or invalid parameters.
+    """Return a fault step's parameters with defaults applied, and report an unknown fault or invalid parameters.
 
-    ``at`` is the location of the step.
+    ``kind`` is the fault's name, ``given`` holds the parameters as written, and ``at`` is the step's location in the YAML file.
     """
     fault = CATALOGUE.get(kind)
     if broken := plugin_error(kind):
@@ -69,7 +69,7 @@ def validate_fault_parameters(fault: Fault, given: Mapping[str, ParameterValue],
 
 
 def value_hint(parameter: Parameter) -> str:
-    """Return the hint for an invalid value: the allowed range of a quantity, or else the parameter's description."""
+    """Return the lint hint for an invalid value of a fault parameter: its allowed range, or else its description."""
     if parameter.type not in {"duration", "ratio", "rate", "size"} or not parameter.limits:
         return parameter.doc
     conversion = "; 1 megabyte per second is 8mbit" if parameter.type == "rate" else ""
@@ -77,6 +77,6 @@ def value_hint(parameter: Parameter) -> str:
 
 
 def _example_value(fault: Fault, name: str) -> str:
-    """Return a parameter's value in the fault's documented example, or an empty string if it has none."""
+    """Return the value that a fault's documented YAML example gives to the parameter ``name``, or an empty string."""
     found = re.search(rf"[{{ ]{name}: ([^,}}\n]+)", fault.example)
     return found[1] if found else ""

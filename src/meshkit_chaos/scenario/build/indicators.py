@@ -59,7 +59,7 @@ class LintContext(Struct, frozen=True, kw_only=True):
 
     @property
     def known_templates(self) -> TemplateNames:
-        """The names that templates may refer to. Without an environment, most names are accepted."""
+        """The names that ``${…}`` templates in the scenario file may use. Without an environment, most are accepted."""
         environment = self.environment
         if environment is None:
             return TemplateNames(others=None, certificates=None)
@@ -69,7 +69,7 @@ class LintContext(Struct, frozen=True, kw_only=True):
 def build_indicators(
     texts: Mapping[str, IndicatorText], *, at: Location, context: LintContext, broken: frozenset[str] | None = frozenset()
 ) -> dict[str, AnalysedIndicator]:
-    """Build and lint every indicator of a file.
+    """Build and lint every indicator (SLI) of a scenario file, by name.
 
     An indicator with problems is still returned, so that references to it are not reported as unknown. ``broken`` names the
     indicators that failed validation, or is None if their names are unknown.
@@ -89,12 +89,12 @@ def build_indicators(
 
 
 def _extracts_value(probe: Probe) -> bool:
-    """Return whether a probe extracts a number from its responses."""
+    """Return whether a health probe is an HTTP check that reads a number from the JSON response."""
     return isinstance(probe.check, HttpCheck) and probe.check.path is not None
 
 
 def _link_to_probes(measured: AnalysedIndicator, probes: Mapping[str, Probe]) -> AnalysedIndicator:
-    """Return the indicator with the names of the probes that its query reads.
+    """Return a copy of an indicator that lists which of the health ``probes`` its PromQL query reads.
 
     An indicator that reads only other indicators' probes is sampled at the interval of the most frequent one.
     """
@@ -111,7 +111,10 @@ def _link_to_probes(measured: AnalysedIndicator, probes: Mapping[str, Probe]) ->
 
 
 def _lint_probe_values(measured: AnalysedIndicator, valueless: frozenset[str], *, at: Location) -> None:
-    """Report a query that reads ``probe_value`` from one of the ``valueless`` probes, which extract no number."""
+    """Report an indicator whose query reads the metric ``probe_value`` of a probe that never records it.
+
+    ``valueless`` names the probes that extract no number from their responses.
+    """
     if measured.facts is None:
         return
     for selector, matcher in probe_name_matchers(measured.facts.query):
@@ -124,7 +127,10 @@ def _lint_probe_values(measured: AnalysedIndicator, valueless: frozenset[str], *
 def _lint_query_sources(
     measured: AnalysedIndicator, probes: list[str], *, valueless: frozenset[str], at: Location, context: LintContext
 ) -> None:
-    """Report a query that reads series which neither a probe nor the environment's metrics provide."""
+    """Report an indicator whose query reads series that neither a probe nor the environment's metrics provide.
+
+    ``probes`` names all probes in the file, and ``valueless`` those that extract no number from their responses.
+    """
     facts, own = measured.facts, measured.indicator.probe is not None
     if facts is None or not (own or _comes_only_from_probes(PROBE_SERIES[0], context)):
         return
@@ -142,14 +148,14 @@ def _lint_query_sources(
 
 
 def _comes_only_from_probes(metric: str, context: LintContext) -> bool:
-    """Return whether a metric is known to come only from probes, and not from members that export the same name."""
+    """Return whether only this tool's health probes produce a metric, because no member is known to export that name."""
     metrics = context.environment.metrics if context.environment is not None else None
     listed = metrics is not None and (metrics.external is not None or metric in metrics.names)
     return context.environment is not None and not listed and not (context.exported and metric in context.exported.series)
 
 
 def _build_indicator(name: str, text: IndicatorText, *, at: Location, context: LintContext) -> AnalysedIndicator:
-    """Build and lint one indicator."""
+    """Build one indicator (SLI) from its YAML settings, analyse its query, and report its lint problems."""
     probe = _build_probe(name, text.probe, at=at.child("probe"), context=context) if text.probe is not None else None
     query, band = _resolve_query_and_threshold(name, text, at=at)
     has_query = text.promql is not None or text.alert is not None
@@ -180,7 +186,7 @@ def _query_key(text: IndicatorText) -> str:
 
 
 def _lint_alert_keys(text: IndicatorText, *, at: Location) -> None:
-    """Report keys that conflict with ``alert``, which already defines what is measured and when that is bad."""
+    """Report YAML keys of an indicator that conflict with ``alert``, which defines both the query and what is bad."""
     given = {
         ("promql",): text.promql is not None,
         ("good",): text.good is not None,
@@ -239,7 +245,7 @@ def _analyse_and_lint_query(
 
 
 def _lint_constant_result(facts: QueryFacts, band: Band, *, at: Location) -> None:
-    """Report a query that can never be bad, or never be good, under its threshold."""
+    """Report an indicator's query that can never be bad, or never be good, under its threshold ``band``."""
     reason = facts.constant_result_reason(band)
     if reason is not None:
         hint = (
@@ -269,7 +275,7 @@ def _lint_metric_names(facts: QueryFacts, *, text: IndicatorText, at: Location, 
 
 
 def _build_probe(name: str, text: ProbeText, *, at: Location, context: LintContext) -> Probe:
-    """Build an indicator's probe, and lint its check, origin and interval."""
+    """Build an indicator's periodic health probe, and lint its check, its interval and the client that sends it."""
     check = text.value()
     lint_check(check, at=at, known=context.known_templates)
     if text.asked_from is not None and context.environment is not None:
@@ -286,7 +292,7 @@ def _build_probe(name: str, text: ProbeText, *, at: Location, context: LintConte
 
 
 def _lint_probe_origin(client: str, environment: EnvironmentDescription, *, at: Location) -> None:
-    """Report a probe whose ``from`` key does not name a long-running client of the environment."""
+    """Report a probe whose ``from`` key (the client that sends it) names no long-running client of the environment."""
     clients = [one.name for one in environment.clients if not one.once]
     if client not in clients:
         hint = at.suggest(client, clients) or (

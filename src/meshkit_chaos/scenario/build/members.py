@@ -22,7 +22,10 @@ _INDEX_TEMPLATE: Final = "${index}"
 
 
 def build_members(text: EnvironmentText, defaults: MemberDescription | None = None) -> tuple[MemberDescription, ...]:
-    """Build the description of every member. ``defaults`` holds the kind-specific settings shared by all members."""
+    """Build the description of every member of an environment file, which gives them as a count or as a list.
+
+    ``defaults`` holds the settings that this kind of environment gives to all members.
+    """
     common = structs.replace(
         defaults or MemberDescription(name="", command=()),
         env=dict(text.env or {}),
@@ -60,16 +63,19 @@ def _port_numbers(ports: dict[str, int] | tuple[str, ...] | None) -> dict[str, i
 def members_with_overrides(
     text: EnvironmentText, description: EnvironmentDescription, at: Location
 ) -> Iterator[tuple[Location, MemberText, MemberDescription]]:
-    """Yield the location, YAML settings and built description of each member that has settings of its own."""
+    """Yield each member that overrides the common settings in an environment file.
+
+    Each item is the member's location in the file, its YAML settings and its built description.
+    """
     for number, member in enumerate(text.members if isinstance(text.members, list) else ()):
         if isinstance(member, MemberText):
             yield at.child("members", number), member, description.members[number]
 
 
 def lint_members(text: EnvironmentText, description: EnvironmentDescription, at: Location) -> None:
-    """Report invalid member templates, and the first member with a bad name or a duplicate port.
+    """Lint an environment file's members for invalid ``${…}`` templates, bad or duplicate names, and duplicate ports.
 
-    Only the first is reported, because counted members would all have the same problem.
+    Only the first name or port problem is reported, because members that are generated from a count would all have it.
     """
     for place, own, built in members_with_overrides(text, description, at):
         known = replace(template_names_of(description), ports=frozenset(built.ports))
@@ -95,7 +101,7 @@ def lint_members(text: EnvironmentText, description: EnvironmentDescription, at:
 def lint_member_keys(
     text: EnvironmentText, description: EnvironmentDescription, at: Location, *, unsupported: tuple[str, ...]
 ) -> None:
-    """Report member keys that this kind of environment does not support."""
+    """Report members in an environment file that set a YAML key which is ``unsupported`` by this kind of environment."""
     for place, member, _ in members_with_overrides(text, description, at):
         for field in unsupported:
             if getattr(member, field) is not None:

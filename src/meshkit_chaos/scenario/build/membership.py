@@ -16,13 +16,17 @@ _MEMBER_ID_TEMPLATE = "member.id"
 
 
 def build_membership(text: MembershipText | None) -> MembershipDescription | None:
+    """Build the API requests that list, add and remove cluster members from their YAML settings; None without any."""
     if text is None:
         return None
     return build_value(MembershipDescription, text, list=text.list.listed(), add=text.add.value(), remove=text.remove.value())
 
 
 def lint_membership(description: EnvironmentDescription, at: Location) -> None:
-    """Report invalid URLs and templates under ``membership``, and an ``equals`` that is the same for all members."""
+    """Lint an environment file's ``membership`` settings: the API requests that list, add and remove cluster members.
+
+    Reports invalid URLs and templates, and an ``equals`` value that cannot identify a member because it is the same for all.
+    """
     membership = description.membership
     if membership is None:
         return
@@ -42,7 +46,10 @@ def lint_membership(description: EnvironmentDescription, at: Location) -> None:
 def _lint_membership_request(
     call: MembershipCall, *, at: Location, known: TemplateNames, body_known: TemplateNames | None = None
 ) -> None:
-    """Lint the URL and body of a membership request. ``body_known`` overrides the names that the body may use."""
+    """Lint the URL and body templates of an HTTP request that lists, adds or removes cluster members.
+
+    ``known`` holds the names that templates may use, and ``body_known`` replaces them for the body.
+    """
     lint_template(call.url, at=at.child("url"), known=known)
     lint_url(call.url, at=at.child("url"))
     lint_template(call.body, at=at.child("body"), known=body_known or known)

@@ -64,6 +64,7 @@ def _build_external_metrics(text: PrometheusText | GrafanaText) -> ExternalMetri
 
 
 def _build_grafana_settings(text: GrafanaText) -> GrafanaSettings:
+    """Build the settings that select a Grafana data source, from the ``grafana`` mapping of an environment file."""
     return build_value(GrafanaSettings, text, uid=text.datasource.uid or "", name=text.datasource.name or "")
 
 
@@ -92,7 +93,7 @@ def lint_metrics(text: MetricsText | None, description: EnvironmentDescription, 
 
 
 def _lint_label_selector(text: str, *, at: Location) -> None:
-    """Report a ``select`` value that is not a plain list of PromQL label matchers."""
+    """Report a metrics server's ``select`` setting, given as ``text``, unless it is a plain list of PromQL label matchers."""
     facts = analyse_query(text if text.strip().startswith("{") else f"{{{text}}}") if text else None
     if isinstance(facts, InvalidQuery):
         at.report("MC103", facts.reason, hint='write only label matchers, such as job="mesh"')
@@ -109,7 +110,10 @@ def lint_tls(files: TlsFiles | None, *, at: Location) -> None:
 
 
 def _lint_scrape_only_keys(text: MetricsText, at: Location) -> None:
-    """Report ``every`` and ``timeout`` beside an external server, because they apply only to direct scraping."""
+    """Report the keys ``metrics.every`` and ``metrics.timeout`` in a file that reads metrics from Prometheus or Grafana.
+
+    They apply only when the members are scraped directly.
+    """
     server_key = "prometheus" if text.prometheus is not None else "grafana"
     for name in ("every", "timeout"):
         if getattr(text, name) is not None:

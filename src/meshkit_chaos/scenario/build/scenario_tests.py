@@ -55,7 +55,10 @@ _TARGET_LABEL: Final = re.compile(r"[{,]\s*(member|instance)\s*[=!]")
 
 
 def build_test_file(text: TestsText, *, at: Location, path: str, data: Any) -> TestFile:
-    """Build every test of a file. ``data`` is the parsed YAML, from which unnamed tests get their names."""
+    """Build every test of a validated scenario test file.
+
+    ``data`` is the parsed YAML, from which unnamed tests get their names.
+    """
     shared = _build_series(text.series or {}, at=at.child("series"))
     tests = tuple(
         _build_test(test, shared_series=shared, file=text, at=at.child("tests", number), data=data["tests"][number])
@@ -72,7 +75,10 @@ def _build_test(
     at: Location,
     data: Any,
 ) -> ScenarioTest:
-    """Build one scenario test. An unnamed test is named after its simulated behaviour or its record."""
+    """Build one scenario test from its YAML settings: a simulated system or a recorded run, and the expected result.
+
+    An unnamed test is named after its simulated behaviour or its recorded run.
+    """
     _lint_expectation(text.expect, at=at.child("expect"))
     world_text = text.world if isinstance(text, WorldTestText) else WorldText()
     summary = format_flow_yaml(data["world"]) if isinstance(text, WorldTestText) else f"record {text.record}"
@@ -88,7 +94,7 @@ def _build_test(
 
 
 def _lint_expectation(text: ExpectedText, *, at: Location) -> None:
-    """Report a test that expects nothing, or that names an objective without a verdict."""
+    """Report a scenario test that expects nothing, or that names an objective without the verdict to expect."""
     if not text.model_fields_set - {"moments"}:
         at.report("MC206", "the test has no expectation", hint="add `expect: pass`")
     if text.objective and text.verdict is None:
@@ -98,6 +104,7 @@ def _lint_expectation(text: ExpectedText, *, at: Location) -> None:
 
 
 def _build_expected_result(text: ExpectedText) -> ExpectedResult:
+    """Convert the ``expect`` mapping of a scenario test to its frozen value."""
     return ExpectedResult(
         verdict=text.verdict,
         environment=text.environment,
@@ -110,7 +117,10 @@ def _build_expected_result(text: ExpectedText) -> ExpectedResult:
 
 
 def _build_world(text: WorldText, *, shared_series: Mapping[Labels, WorldSeries], file: TestsText, at: Location) -> World:
-    """Build a test's simulated behaviour, merged with the series, roles and probes that all tests share."""
+    """Build the behaviour of the simulated system (``world``) in one scenario test.
+
+    The test's own series, roles and probes are merged with those that all tests in the file share.
+    """
     elects = text.leader_back_after != NEVER
     own = _build_series(text.series or {}, at=at.child("series"))
     return build_value(
@@ -135,11 +145,12 @@ def _build_world(text: WorldText, *, shared_series: Mapping[Labels, WorldSeries]
 
 
 def _build_time_windows(texts: Sequence[WindowText] | None) -> tuple[WorldWindow, ...]:
+    """Convert YAML periods of a scenario test, in which the simulated system misbehaves, to frozen values."""
     return tuple(build_value(WorldWindow, text, lasting=text.lasting, names=_affected_names(text)) for text in texts or ())
 
 
 def _affected_names(text: WindowText) -> tuple[str, ...]:
-    """Return the metrics, members or probes that a time window applies to. Empty means all."""
+    """Return the metrics, members or probes that a period of simulated misbehaviour applies to. Empty means all."""
     match text:
         case MetricsWindowText():
             return tuple(text.names or ())
@@ -153,7 +164,10 @@ def _affected_names(text: WindowText) -> tuple[str, ...]:
 
 
 def _build_series(texts: Mapping[str, SeriesText], *, at: Location) -> dict[Labels, WorldSeries]:
-    """Build the simulated series by label set, and report selectors that do not name exactly one series."""
+    """Build the metric series that a scenario test simulates, keyed by label set.
+
+    ``texts`` is keyed by PromQL selector. A selector that does not name exactly one series is reported and skipped.
+    """
     found: dict[Labels, WorldSeries] = {}
     for selector, text in texts.items():
         labels = parse_series_labels(selector)
@@ -187,7 +201,7 @@ def parse_series_labels(text: str) -> Labels | None:
 
 
 def _build_series_values(text: SeriesText) -> HealthGauge | LeaderGauge | SteppedGauge | SimulatedCounter:
-    """Build the rule that gives a simulated series its values over time."""
+    """Build the rule that gives a simulated metric series its values over time, from a scenario test's YAML."""
     match text:
         case FollowsText():
             return HealthGauge(good=text.good, bad=text.bad)
@@ -200,5 +214,5 @@ def _build_series_values(text: SeriesText) -> HealthGauge | LeaderGauge | Steppe
 
 
 def _step_items(text: StepsText) -> Iterable[tuple[Duration, Any]]:
-    """Return the time and value of each step of a simulated series."""
+    """Return the (time since the injection, new value) pairs of a simulated metric series that changes in steps."""
     return text.steps.items()

@@ -85,7 +85,7 @@ class ScenarioDraft(Struct, frozen=True, kw_only=True):
         return getattr(self.text, key) is not None or getattr(self.shared, key) is not None
 
     def location_of(self, key: str) -> Location:
-        """Return where ``key`` is written: in the scenario, or in the file's defaults."""
+        """Return where a scenario's YAML ``key`` is written: in the scenario itself, or in the file's defaults."""
         return _key_location(key, text=self.text, at=self.at, defaults_at=self.defaults_at)
 
 
@@ -98,7 +98,10 @@ def _key_location(key: str, *, text: ScenarioText, at: Location, defaults_at: Lo
 def build_scenario_draft(
     text: ScenarioText, *, at: Location, defaults: DefaultsText, defaults_at: Location, measured: dict[str, AnalysedIndicator]
 ) -> ScenarioDraft:
-    """Build one scenario, including the indicators that it uses in file order."""
+    """Build one scenario from its validated YAML, together with the source locations that lint needs.
+
+    ``measured`` holds all indicators of the file. The scenario gets those that it uses, in file order.
+    """
     placed: list[LocatedStep] = []
     steps = _StepBuilder(placed).build_steps(text.steps, at.child("steps"))
     scenario = _build_scenario(text, steps=steps, shared=defaults)
@@ -113,7 +116,10 @@ def build_scenario_draft(
 
 
 def with_probe_dependencies(names: Iterable[str], measured: Mapping[str, AnalysedIndicator]) -> frozenset[str]:
-    """Return the indicator names, plus the names of the indicators whose probes their queries read."""
+    """Return the given indicator names, plus those of other indicators whose health probes their queries read.
+
+    ``measured`` holds all indicators of the scenario file, by name.
+    """
     used = frozenset(names)
     return used.union(*(measured[name].reads for name in used if name in measured))
 
@@ -143,13 +149,17 @@ def _build_scenario(text: ScenarioText, *, steps: tuple[Step, ...], shared: Defa
 
 
 def _build_steady_state(text: SteadyStateText | None) -> SteadyState:
+    """Convert a scenario's ``steady_state`` mapping to its frozen value, which is empty if the key is missing."""
     if text is None:
         return SteadyState(indicators=(), lasting=Duration(0))
     return build_value(SteadyState, text, indicators=tuple(text.indicators), lasting=text.lasting)
 
 
 def _build_prerequisite(text: MembersNeed | IndicatorNeed | CheckNeed, position: int) -> Prerequisite:
-    """Build a prerequisite. An unnamed check is named after its ``position`` in the list."""
+    """Build a condition that must hold before a scenario runs, from its YAML settings.
+
+    An unnamed check is named after its ``position`` in the list.
+    """
     match text:
         case MembersNeed():
             return MembersPrerequisite(up=text.members, role=text.role)
@@ -165,10 +175,11 @@ class _StepBuilder(Struct, frozen=True):
     placed: list[LocatedStep]
 
     def build_steps(self, texts: list[StepText], at: Location) -> tuple[Step, ...]:
+        """Build a list of scenario steps from their YAML settings. ``at`` is the list's location in the file."""
         return tuple(self.step(text, at.child(position)) for position, text in enumerate(texts))
 
     def step(self, text: StepText, at: Location) -> Step:
-        """Build one step, and record it with its location."""
+        """Build one scenario step from its YAML settings, and record it with its location ``at`` in the file."""
         position = len(self.placed)
         self.placed.append(
             LocatedStep(WaitStep(id="", wait=Duration(0)), at)
@@ -209,10 +220,12 @@ class _StepBuilder(Struct, frozen=True):
 
 
 def _build_until_step(text: WhenText, *, name: str) -> UntilStep:
+    """Build the step with the id ``name`` that waits until an indicator is good, or bad, from its YAML settings."""
     return build_value(UntilStep, text, id=name, until=text.until, timeout=text.timeout)
 
 
 def _build_ramp(text: RampText) -> Ramp:
+    """Convert a fault step's ``ramp`` mapping, which changes one fault parameter gradually, to its frozen value."""
     return build_value(Ramp, text, parameter=text.parameter, to=text.to, over=text.over)
 
 

@@ -74,7 +74,7 @@ class HttpText(StrictModel):
 
     @model_validator(mode="after")
     def _validate_comparison(self) -> HttpText:
-        """Reject a comparison without ``path``, and ``equals`` together with ``equals_path``."""
+        """Reject an HTTP check that sets ``equals`` or ``equals_path`` without a JSON ``path``, or that sets both."""
         if self.path is None and (self.equals is not None or self.equals_path is not None):
             raise PydanticCustomError("missing_one", "{said}", {"said": "a comparison needs 'path'", "hint": ""})
         if self.equals is not None and self.equals_path is not None:
@@ -83,6 +83,7 @@ class HttpText(StrictModel):
         return self
 
     def value(self) -> HttpCheck:
+        """Convert these YAML settings to a frozen HTTP check."""
         return build_value(HttpCheck, self, url=self.url)
 
 
@@ -117,7 +118,7 @@ class TcpText(StrictModel):
 
     @model_validator(mode="after")
     def _validate_expect(self) -> TcpText:
-        """Reject settings with which every response would match."""
+        """Reject a TCP check that any reply would pass: ``expect`` or ``until`` is empty, or ``expect`` is needed but unset."""
         if self.expect == "" or self.until == "":
             name = "expect" if self.expect == "" else "until"
             message = f"{name!r} is empty, so every response would match"
@@ -132,7 +133,7 @@ class TcpText(StrictModel):
 
     @model_validator(mode="after")
     def _validate_byte_escapes(self) -> TcpText:
-        """With ``binary``, reject a byte escape that does not have two hexadecimal digits."""
+        """In a ``binary`` TCP check, reject a byte escape that does not have two hexadecimal digits."""
         texts = {"send": self.send, "expect": self.expect, "until": self.until} if self.binary else {}
         for name, text in texts.items():
             if incomplete := _INCOMPLETE_BYTE_ESCAPE.search(text or ""):
@@ -142,6 +143,7 @@ class TcpText(StrictModel):
         return self
 
     def value(self) -> TcpCheck:
+        """Convert these YAML settings to a frozen TCP check."""
         return build_value(TcpCheck, self, address=self.address)
 
 
@@ -159,6 +161,7 @@ class CheckText(StrictModel):
 
     @model_validator(mode="after")
     def _require_one_check_type(self) -> CheckText:
+        """Reject a check that does not set exactly one of the YAML keys ``http``, ``tcp`` and ``command``."""
         given = [name for name in self.CHECKS if getattr(self, name) is not None]
         if len(given) == 1:
             return self

@@ -35,7 +35,7 @@ MAX_MEMBERS = 200
 
 
 class CountedMembers(StrictModel):
-    """A number of identical members."""
+    """Identical members that are given as a count and a name template, instead of being listed one by one."""
 
     count: Annotated[int, Field(ge=1, le=MAX_MEMBERS)] = required_key("The number of members.", examples=[3])
     name: Line = required_key("A template for the members' names. `${index}` counts from 1.", examples=["etcd-${index}"])
@@ -58,12 +58,12 @@ class MemberText(StrictModel):
 
 
 def _members_union_tag(value: Any) -> str | None:
-    """Return the union tag for a ``members`` value (a count or a list), or None if it is neither."""
+    """Return the pydantic union tag for a YAML ``members`` value (a count or a list), or None if it is neither."""
     return TAG_PREFIX + ("counted" if isinstance(value, dict) else "listed") if isinstance(value, dict | list) else None
 
 
 def _member_union_tag(value: Any) -> str | None:
-    """Return the union tag for one listed member (a name or a mapping), or None if it is neither."""
+    """Return the pydantic union tag for one member in a YAML list (a name or a mapping), or None if it is neither."""
     return TAG_PREFIX + ("name" if isinstance(value, str) else "member") if isinstance(value, dict | str) else None
 
 
@@ -106,6 +106,7 @@ class SecretText(StrictModel):
 
     @model_validator(mode="after")
     def _require_env_or_file(self) -> SecretText:
+        """Reject a secret that does not name exactly one source: an environment variable or a file."""
         if (self.env is None) == (self.file is None):
             message = f"expected one of env and file, got {'both' if self.env else 'neither'}"
             raise PydanticCustomError("missing_one", "{said}", {"said": message, "hint": "write {env: MESH_TOKEN}"})

@@ -39,6 +39,7 @@ def _parse_ports(value: Any) -> dict[str, int] | tuple[str, ...]:
 
 
 def _validate_port_name(name: object) -> None:
+    """Raise PydanticCustomError unless a port's name consists of lower-case letters, digits and ``-``."""
     if not isinstance(name, str) or not IDENTIFIER.fullmatch(name):
         raise PydanticCustomError(
             "name",
@@ -51,6 +52,7 @@ def _validate_port_name(name: object) -> None:
 
 
 def _validation_error(message: str, hint: str = "") -> PydanticCustomError:
+    """Build the pydantic error for an invalid YAML value, with a message and a hint for the user."""
     return PydanticCustomError("text", "{said}", {"said": message, "hint": hint})
 
 
@@ -76,7 +78,10 @@ Files = Annotated[dict[Line, Text], Field(max_length=MAX_FILES)]
 
 
 def user_key(subject: str) -> Any:
-    """Declare the optional ``user`` key. ``subject`` completes its description, as in "this member runs"."""
+    """Declare the optional YAML key ``user``, which names the OS user that a program runs as.
+
+    ``subject`` completes the key's description, as in "this member runs".
+    """
     return optional_key(
         f"The user as which {subject}. Use this for servers that refuse to run as root. It applies only if meshkit-chaos runs "
         "as root. May contain variables.",
@@ -92,4 +97,5 @@ class ReadyText(CheckText):
     )
 
     def ready(self) -> ReadinessCheck:
+        """Convert these YAML settings to a frozen readiness check."""
         return build_value(ReadinessCheck, self, check=self.value())

@@ -9,7 +9,7 @@ from meshkit_chaos.scenario.environment import MembershipCall, MembershipDescrip
 
 
 class MembershipCallText(StrictModel):
-    """A request about one member, which is sent to another member that is running."""
+    """An HTTP request that reads or changes the cluster's member list. It is sent to a member that is running."""
 
     url: Line = required_key(
         "The URL to request. Templates refer to the member that receives the request.",
@@ -24,6 +24,7 @@ class MembershipCallText(StrictModel):
     )
 
     def value(self) -> MembershipCall:
+        """Convert these YAML settings to a frozen HTTP request that reads or changes the cluster's member list."""
         return build_value(MembershipCall, self, url=self.url)
 
 
@@ -41,6 +42,7 @@ class MembershipListText(MembershipCallText):
     )
 
     def listed(self) -> MembershipList:
+        """Convert these YAML settings to the frozen description of how to fetch and search the cluster's member list."""
         return MembershipList(call=self.value(), entries=self.entries, id=self.id, key=self.key, equals=self.equals)
 
 

@@ -15,7 +15,7 @@ from meshkit_chaos.scenario.metric_sources import ExternalMetrics, Flavour, Graf
 
 
 def require_exactly_one(text: StrictModel, names: tuple[str, ...]) -> None:
-    """Raise PydanticCustomError unless exactly one of the named keys is set."""
+    """Raise PydanticCustomError unless exactly one of the named YAML keys is set in the model ``text``."""
     given = [name for name in names if getattr(text, name) is not None]
     if len(given) != 1:
         message = f"expected one of {', '.join(names[:-1])} and {names[-1]}, got {' and '.join(given) or 'none of them'}"
@@ -36,6 +36,7 @@ class ReferenceText(StrictModel):
 
     @model_validator(mode="after")
     def _require_env_or_file(self) -> ReferenceText:
+        """Reject a reference to a secret that does not name exactly one source: an environment variable or a file."""
         require_exactly_one(self, self.ONE_OF)
         return self
 
@@ -61,6 +62,8 @@ class TlsText(StrictModel):
 
 
 class _ServerText(StrictModel):
+    """The YAML keys that the settings of a Prometheus server and of a Grafana server share."""
+
     url: Line = required_key(
         "The URL of the server, without a user name or password. May contain `${var.NAME}`.",
         examples=["https://prom.example:9090"],
@@ -108,6 +111,7 @@ class DatasourceText(StrictModel):
 
     @model_validator(mode="after")
     def _require_uid_or_name(self) -> DatasourceText:
+        """Reject a Grafana data source that does not set exactly one of ``uid`` and ``name``."""
         require_exactly_one(self, self.ONE_OF)
         return self
 
@@ -166,5 +170,6 @@ class MetricsText(StrictModel):
 
     @model_validator(mode="after")
     def _require_one_source(self) -> MetricsText:
+        """Reject metrics settings that do not set exactly one of ``url``, ``prometheus`` and ``grafana``."""
         require_exactly_one(self, self.ONE_OF)
         return self

@@ -40,4 +40,5 @@ class NamedLeverText(StrictModel):
     )
 
     def value(self) -> NamedLeverDescription:
+        """Convert these YAML settings to the frozen description of a user-defined action."""
         return build_value(NamedLeverDescription, self, do=self.do, check=self.check.value())

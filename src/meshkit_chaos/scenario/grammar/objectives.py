@@ -24,6 +24,8 @@ ObservedPhase = Literal["baseline", "inject", "hold", "revert", "settle", "verif
 
 
 class _RecoveryTimeText(StrictModel):
+    """The YAML keys that ``converge`` and ``recover`` share: the objectives (SLOs) that limit a recovery time."""
+
     within: PositiveDuration = required_key("The longest time that the indicator may take to recover.", examples=["5s"])
     id: Identifier | None = optional_key(
         "The name of the objective, which must be unique in the scenario. The default combines the objective's type and "
@@ -56,7 +58,7 @@ class _RecoveryTimeText(StrictModel):
     )
 
     def _build_objective(self, form: Form, indicator: str) -> Objective:
-        """Build a ``converge`` or ``recover`` objective on an indicator."""
+        """Build a recovery time objective (SLO) on an indicator. ``form`` is its type, ``converge`` or ``recover``."""
         return build_value(
             Objective, self, id=self.id or f"{form}-{indicator}", form=form, indicator=indicator, within=self.within
         )
@@ -68,6 +70,7 @@ class ConvergeText(_RecoveryTimeText):
     converge: Line = required_key("The indicator that must recover after the injection.", examples=["one-leader"])
 
     def value(self) -> Objective:
+        """Convert these YAML settings to a frozen objective (SLO) on the recovery time after an injection."""
         return self._build_objective("converge", self.converge)
 
 
@@ -77,6 +80,7 @@ class RecoverText(_RecoveryTimeText):
     recover: Line = required_key("The indicator that must recover after the revert.", examples=["one-leader"])
 
     def value(self) -> Objective:
+        """Convert these YAML settings to a frozen objective (SLO) on the recovery time after a revert."""
         return self._build_objective("recover", self.recover)
 
 
@@ -105,6 +109,7 @@ class StayText(StrictModel):
     )
 
     def value(self) -> Objective:
+        """Convert these YAML settings to a frozen objective (SLO) that an indicator stays good during a phase."""
         return build_value(
             Objective, self, id=self.id or f"stay-{self.stay}", form="stay", indicator=self.stay, during=self.during
         )

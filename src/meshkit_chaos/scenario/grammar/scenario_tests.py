@@ -49,11 +49,12 @@ NEVER = "never"
 
 
 def _validation_error(message: str, hint: str = "") -> PydanticCustomError:
+    """Build the pydantic error for an invalid number or duration in YAML, with a message and a hint for the user."""
     return PydanticCustomError("quantity", "{said}", {"said": message, "hint": hint})
 
 
 def _parse_series_value(value: Any) -> WorldValue:
-    """Parse the value of a simulated series: a number, ``NaN`` or ``absent``."""
+    """Parse the YAML value of a simulated metric series: a number, ``NaN``, or ``absent`` (not exported)."""
     if isinstance(value, int | float) and not isinstance(value, bool):
         return float(value)
     if value == "NaN":
@@ -65,6 +66,7 @@ def _parse_series_value(value: Any) -> WorldValue:
 
 
 def _parse_duration_or_never(value: Any) -> Duration | Literal["never"]:
+    """Parse a YAML value that is a duration such as ``3s``, or the word ``never``. Raises PydanticCustomError."""
     if value == NEVER:
         return "never"
     if isinstance(value, str):
@@ -96,7 +98,7 @@ def _wrap_mapping_in_list(value: object) -> object:
 
 
 class WindowText(StrictModel):
-    """A period of virtual time."""
+    """A period of virtual time in a scenario test, in which the simulated system misbehaves."""
 
     begin: DurationOrZero | None = optional_key(
         "The start of the period, relative to `after`.",
@@ -116,7 +118,7 @@ class WindowText(StrictModel):
 
 
 class MetricsWindowText(WindowText):
-    """A period of virtual time in which metrics are affected."""
+    """A period of virtual time in a scenario test, in which simulated metrics vanish, freeze or are NaN."""
 
     names: Annotated[list[Line], Field(min_length=1)] | None = optional_key(
         "Apply only to these metrics. By default, all metrics."
@@ -124,7 +126,7 @@ class MetricsWindowText(WindowText):
 
 
 class MembersWindowText(WindowText):
-    """A period of virtual time in which members are affected."""
+    """A period of virtual time in a scenario test, in which simulated members do not respond to scrapes."""
 
     members: Annotated[list[Line], Field(min_length=1)] | None = optional_key(
         "Apply only to these members. By default, all members."
@@ -132,7 +134,7 @@ class MembersWindowText(WindowText):
 
 
 class ProbesWindowText(WindowText):
-    """A period of virtual time in which probes are affected."""
+    """A period of virtual time in a scenario test, in which health probes of the simulated system fail."""
 
     probes: Annotated[list[Line], Field(min_length=1)] | None = optional_key(
         "Apply only to the probes of these indicators. By default, all probes."
@@ -162,7 +164,7 @@ ProbesWindows = Annotated[
 
 
 class DeathText(StrictModel):
-    """A member crash that is not caused by an injected fault."""
+    """A crash of a simulated member in a scenario test, which no injected fault causes."""
 
     at: DurationOrZero = required_key("When the member exits, relative to `after`.", examples=["2s"])
     member: Line | None = optional_key(
@@ -183,7 +185,7 @@ Deaths = Annotated[
 
 
 class FollowsText(StrictModel):
-    """A simulated series that has one value while the system is healthy, and another while it is not."""
+    """A simulated metric series that has one value while the system is healthy, and another while it is not."""
 
     good: SeriesValue = required_key("The value of the series while the simulated system is healthy.", examples=[1])
     bad: SeriesValue = required_key(
@@ -198,14 +200,14 @@ class FollowsText(StrictModel):
 
 
 class LeadsText(StrictModel):
-    """A simulated series that identifies the leader. Every member exports it."""
+    """A simulated metric series that has one value on the leader, and another on all other members."""
 
     leader: SeriesValue = required_key("The value of the series on a member that claims to be the leader.", examples=[1])
     others: SeriesValue = required_key("The value of the series on the other members.", examples=[0])
 
 
 class StepsText(StrictModel):
-    """A simulated series that is defined as a list of steps."""
+    """A simulated metric series that changes to given values at given times after the first injection."""
 
     good: SeriesValue = required_key("The value of the series until the first step.", examples=[1])
     steps: Annotated[dict[DurationOrZero, SeriesValue], Field(min_length=1)] = required_key(
@@ -217,14 +219,14 @@ class StepsText(StrictModel):
 
 
 class RatesText(StrictModel):
-    """The increase of a simulated counter per second."""
+    """How much a simulated counter metric increases per second, while the system is healthy and while it is not."""
 
     good: NonNegativeNumber = required_key("The increase per second while the simulated system is healthy.", examples=[0])
     bad: NonNegativeNumber = required_key("The increase per second while the simulated system is unhealthy.", examples=[50])
 
 
 class RisesText(StrictModel):
-    """A counter."""
+    """A simulated counter metric, whose rate of increase depends on whether the system is healthy."""
 
     rises: RatesText = required_key(
         "Make the series a counter that increases at these rates per second.", examples=[{"good": 0, "bad": 50}]
@@ -235,7 +237,7 @@ class RisesText(StrictModel):
 
 
 def _series_union_tag(value: Any) -> str | None:
-    """Return the union tag for a simulated series, based on its keys, or None if it is not a mapping."""
+    """Return the pydantic union tag for a simulated metric series from its YAML keys, or None if it is no mapping."""
     if not isinstance(value, dict):
         return None
     found = next((name for name in ("steps", "rises", "leader") if name in value), None)
@@ -330,7 +332,7 @@ Lines = Annotated[
 
 
 class ExpectedText(StrictModel):
-    """The expected result of the test. Set at least one key."""
+    """The result that a scenario test expects, such as the verdict of the run. Set at least one key."""
 
     verdict: ExpectedVerdict | None = optional_key("The expected verdict of the run.", examples=["fail"])
     objective: Lines | None = optional_key(

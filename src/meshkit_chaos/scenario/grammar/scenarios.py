@@ -165,7 +165,7 @@ class FaultText(StrictModel):
 
 
 class RampText(StrictModel):
-    """Changes a parameter of an active fault in equal steps. The ramp starts at the injection, from the value in ``with``."""
+    """A ramp, which changes a parameter of an active fault in equal steps, from the injection and the value in ``with``."""
 
     parameter: Line = required_key("The name of the parameter to change.", examples=["delay"])
     to: Scalar = required_key("The final value of the parameter.", examples=["500ms"])
@@ -302,7 +302,7 @@ class SteadyStateText(StrictModel):
 
 
 class RollbackText(StrictModel):
-    """The conditions that must hold after all faults have been reverted."""
+    """The timeout for reverting all faults at the end of a run, and the indicators that must be good afterwards."""
 
     within: PositiveDuration | None = optional_key("The timeout for rolling back all faults.", Rollback.within)
     verify: NameList | None = optional_key(

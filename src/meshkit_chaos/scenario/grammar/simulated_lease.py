@@ -16,7 +16,10 @@ from meshkit_chaos.slo import Duration
 
 
 def _validate_renewal_interval(renewed: Duration, siblings: dict[str, Any]) -> Duration:
-    """Reject a renewal interval that is not shorter than the lease."""
+    """Reject a leader lease's renewal interval that is not shorter than the lease itself.
+
+    ``siblings`` holds the lease's other YAML keys, which include its duration.
+    """
     lasting = siblings.get("lasting")
     if lasting is not None and renewed >= lasting:
         message = f"the lease lasts {lasting} and is renewed only after {renewed}, so it would expire first"
@@ -42,11 +45,12 @@ class LeaseText(StrictModel):
     )
 
     def value(self) -> LeaderLease:
+        """Convert these YAML settings to the frozen description of a simulated leader's lease."""
         return build_value(LeaderLease, self, lasting=self.lasting, renewed=self.renewed)
 
 
 def lint_lease(lease: LeaderLease | None, dependencies: tuple[str, ...], *, at: Location) -> None:
-    """Report a leader lease that is stored in an unknown dependency."""
+    """Report a simulated leader's lease whose store is not one of the environment's ``dependencies`` (backing services)."""
     if lease is not None and lease.store and lease.store not in dependencies:
         hint = at.suggest(lease.store, dependencies) or f"dependencies: {', '.join(dependencies) or 'none'}"
         at.child("in").report("MC110", f"there is no dependency {lease.store!r}", hint=hint)

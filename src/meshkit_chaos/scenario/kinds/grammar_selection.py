@@ -13,9 +13,10 @@ from meshkit_chaos.scenario.kinds.registry import KINDS, file_format_of, is_know
 
 
 def select_grammar(data: Any, at: Location) -> tuple[type[EnvironmentText], Any] | None:
-    """The grammar, and the data to read with it. Keys of other kinds are told and left out, so the rest is still linted.
+    """Return the model that validates an environment file, chosen by its ``kind`` key, and the data to validate.
 
-    Returns None, after reporting the error, if the kind is a plug-in that cannot be loaded.
+    Keys that belong to other kinds are reported and left out of the data, so that the rest is still linted. Returns None, after
+    reporting the error, if the kind is a plug-in that cannot be loaded.
     """
     written = data if isinstance(data, dict) else {}
     name = written.get("kind")
@@ -47,7 +48,7 @@ def _keys_of_kind(name: str) -> set[str]:
 
 
 def _guess_grammar(data: dict[str, Any]) -> type[EnvironmentText]:
-    """Return a model for a file with a missing or unknown ``kind``.
+    """Return a validation model for an environment file whose ``kind`` key is missing or unknown.
 
     It extends the model that knows most of the file's keys, and rejects the invalid ``kind``.
     """

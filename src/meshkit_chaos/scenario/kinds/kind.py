@@ -21,7 +21,10 @@ MEMBERSHIP_LEVERS: Final[tuple[LeverName, ...]] = ("leave", "join")
 
 
 class EnvironmentKind:
-    """The base class that states what a kind of environment can do. By default, it supports no actions."""
+    """The base class that states what a kind of environment, such as Compose or Kubernetes, can do.
+
+    By default, it supports no actions on members.
+    """
 
     virtual = False
     """Whether the environment runs in virtual time and executes no commands."""
@@ -53,7 +56,7 @@ class EnvironmentKind:
         return Duration(0)
 
     def supported_levers(self, description: EnvironmentDescription) -> tuple[LeverName, ...]:
-        """Return the actions that this environment can run on its members."""
+        """Return the actions (levers), such as kill or pause, that this environment can run on its members."""
         return ()
 
     def supported_conditions(self, description: EnvironmentDescription) -> tuple[ConditionName, ...]:
@@ -65,19 +68,19 @@ class EnvironmentKind:
         return False
 
     def supports_drain(self, description: EnvironmentDescription) -> bool:
-        """Return whether faults may use the ``drain`` parameter in this environment."""
+        """Return whether faults may drain a member before they stop it (the ``drain`` parameter) in this environment."""
         return description.drain is not None
 
     def member_templates(self, description: EnvironmentDescription) -> tuple[str, ...]:
-        """Return the names of the templates, such as ``member.host``, that have a value for every member."""
+        """Return the names of the ``${…}`` templates, such as ``member.host``, that have a value for every member."""
         return MEMBER_TEMPLATES
 
     def missing_levers_hint(self, description: EnvironmentDescription, levers: Collection[str]) -> str:
-        """Return the hint for a fault that needs ``levers``, which this environment does not support."""
+        """Return advice for a fault that needs actions (``levers``) which this environment does not support."""
         return "choose another fault"
 
     def unsupported_policy_reason(self, description: EnvironmentDescription, policy: LinkPolicy) -> str:
-        """Return why a link policy cannot be applied in this environment, or an empty string if it can."""
+        """Return why this environment cannot apply a network fault's packet rules, or an empty string if it can."""
         return ""
 
     def unsupported_target_reason(self, description: EnvironmentDescription, step: FaultStep) -> str:
@@ -89,5 +92,5 @@ class EnvironmentKind:
         return ()
 
     def max_effect_delay(self, description: EnvironmentDescription) -> Duration:
-        """Return how long after an action timed out its effect may still occur. Local signals have no delay."""
+        """Return how long after an action on a member timed out it may still take effect. Local signals have no delay."""
         return description.lever_lag if self.remote else Duration(0)

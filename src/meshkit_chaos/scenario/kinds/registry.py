@@ -17,9 +17,10 @@ if TYPE_CHECKING:  # a watchdog asks kinds, and loads no grammar
 
 
 class KindPackages(NamedTuple):
-    """The two packages of an environment kind.
+    """The names of the two Python packages that implement a kind of environment, such as ``compose``.
 
-    ``pure`` provides ``kind.KIND`` and ``document.DOCUMENT``. ``acting`` provides ``driver.DRIVER``.
+    ``pure`` states its capabilities and file format (``kind.KIND`` and ``document.DOCUMENT``). ``acting`` controls the running
+    system (``driver.DRIVER``).
     """
 
     pure: str
@@ -41,12 +42,15 @@ KINDS: Final = {
 
 
 def is_known_kind(name: str) -> bool:
-    """Return whether the kind is built in, or an installed plug-in. Nothing is imported."""
+    """Return whether a kind of environment is built in, or is provided by an installed plug-in. Nothing is imported."""
     return name in KINDS or is_installed("environments", name)
 
 
 def packages_of_kind(name: str) -> KindPackages:
-    """Return the packages of a kind. Raises CannotRun for an unknown kind, and PluginError for a broken plug-in."""
+    """Return the names of the Python packages that implement a kind of environment, such as ``compose``.
+
+    Raises CannotRun for an unknown kind, and PluginError for a broken plug-in.
+    """
     if not is_known_kind(name):
         hint = "install its plug-in, or use the version of meshkit-chaos that created it"
         raise CannotRun(f"unknown environment kind {name!r}; expected one of {', '.join(KINDS)}", hint=hint)
@@ -55,12 +59,18 @@ def packages_of_kind(name: str) -> KindPackages:
 
 @cache
 def _plugin_home(name: str) -> KindPackages:
+    """Load the plug-in that provides a kind of environment, and return its package names. Raises PluginError."""
+
     def check(package: object) -> KindPackages:
+        """Verify that a plug-in's package implements a kind of environment, and return its package names.
+
+        Raises an error if a module or attribute is missing, or if the kind runs in virtual time.
+        """
         if not isinstance(package, ModuleType):
             raise TypeError(f"expected a package with the modules kind, document and driver, got {type(package).__name__}")
         for module, attribute in (("kind", "KIND"), ("document", "DOCUMENT"), ("driver", "DRIVER")):
             getattr(import_module(f"{package.__name__}.{module}"), attribute)
-        if package.kind.KIND.virtual:  # a gate without the plug-in would take its simulated results for real ones
+        if package.kind.KIND.virtual:  # a gate without the plug-in would mistake simulated results for real ones
             raise ValueError("a plug-in environment cannot run in virtual time")
         return KindPackages(package.__name__, package.__name__)
 
@@ -83,7 +93,7 @@ def is_deployed(description: EnvironmentDescription) -> bool:
 
 
 def is_virtual(description: EnvironmentDescription) -> bool:
-    """Return whether the environment runs in virtual time.
+    """Return whether the environment is simulated, and so runs in virtual time.
 
     An unknown kind from a later version counts as real, so that its records can still be shown.
     """

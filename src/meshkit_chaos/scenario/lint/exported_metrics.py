@@ -32,7 +32,7 @@ class ExportedSeries(Struct, frozen=True, kw_only=True):
 
     @classmethod
     def from_labels(cls, labels: Iterable[Labels], *, where: str) -> ExportedSeries:
-        """Group the label sets of a metrics page by metric name."""
+        """Build the index of a metrics page from the label sets of its series. ``where`` names the page in messages."""
         found: dict[str, list[dict[str, str]]] = {}
         for pairs in labels:
             own = dict(pairs)
@@ -48,7 +48,7 @@ class ExportedSeries(Struct, frozen=True, kw_only=True):
 def lint_query_against_exported(
     query: Query, exported: ExportedSeries, *, known: frozenset[str], by_server: bool = False, at: Location
 ) -> None:
-    """Report metrics, labels and label values in a query that the target does not export.
+    """Report metrics, labels and label values in a PromQL query that a scrape target does not export.
 
     ``known`` lists metrics that exist without being exported, such as ``up``. ``by_server`` means that a Prometheus server may
     add any target label.
@@ -72,7 +72,11 @@ def lint_query_against_exported(
 def _lint_matcher(
     matcher: Matcher, selector: Selector, exported: ExportedSeries, remaining: _LabelSets, *, by_server: bool, at: Location
 ) -> _LabelSets:
-    """Report a label matcher that selects none of the ``remaining`` series, and return the series that still match."""
+    """Report a PromQL label matcher that selects none of a metric's exported series, and return those that still match.
+
+    ``remaining`` holds the series that the selector's earlier matchers selected. ``by_server`` means that a Prometheus server
+    may add any target label.
+    """
     all_series, names = exported.series[selector.metric], exported.label_names([selector.metric])
     if matcher.name != "__name__" and matcher.name not in names:
         message = f"{selector.metric} has no label {matcher.name!r} in {exported.where}"

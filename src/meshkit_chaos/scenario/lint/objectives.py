@@ -17,7 +17,10 @@ _MAX_SAMPLES_PER_RANGE: Final = 10
 
 
 def lint_objectives(draft: ScenarioDraft, measured: Mapping[str, AnalysedIndicator]) -> None:
-    """Report missing, duplicate, unmeasurable and ineffective objectives of a scenario."""
+    """Report missing, duplicate, unmeasurable and ineffective objectives (SLOs) of a scenario.
+
+    ``measured`` holds the indicators of the scenario file, by name.
+    """
     objectives = draft.scenario.objectives
     at = draft.at.child("objectives")
     if not objectives:
@@ -44,7 +47,10 @@ def lint_objectives(draft: ScenarioDraft, measured: Mapping[str, AnalysedIndicat
 
 
 def _lint_fault_coverage(deciding: list[Objective], at: Location, *, faultless: bool) -> None:
-    """Report if the objectives that decide the verdict cover only the baseline, or need not detect the fault."""
+    """Report a scenario whose objectives cover only the time before the fault, or can all pass without detecting it.
+
+    ``deciding`` holds the objectives that affect the verdict. ``faultless`` means that the scenario injects no fault.
+    """
     if faultless:
         if all(objective.during == "baseline" for objective in deciding):
             message = "the verdict depends only on objectives for the baseline phase, so the rest of the run is not evaluated"
@@ -63,7 +69,10 @@ def _lint_fault_coverage(deciding: list[Objective], at: Location, *, faultless: 
 
 
 def _lint_tolerance(objective: Objective, baseline: Duration, at: Location) -> None:
-    """Report an objective that cannot fail, because it allows 100% bad time or tolerates the whole baseline."""
+    """Report an objective that cannot fail: it allows 100% bad time, or tolerates an outage of the whole baseline.
+
+    ``baseline`` is the length of the phase before the first fault.
+    """
     if objective.allowed.value >= 1:
         at.child("allowed").report(
             "MC105",
@@ -78,6 +87,7 @@ def _lint_tolerance(objective: Objective, baseline: Duration, at: Location) -> N
 
 
 def _lint_duplicate_ids(objectives: tuple[Objective, ...], at: Location) -> None:
+    """Report each objective of a scenario whose id an earlier objective already has."""
     first: dict[str, int] = {}
     for number, objective in enumerate(objectives):
         if objective.id in first:
@@ -88,7 +98,7 @@ def _lint_duplicate_ids(objectives: tuple[Objective, ...], at: Location) -> None
 
 
 def _lint_after(objective: Objective, faults: list[str], at: Location) -> None:
-    """Report an objective whose ``after`` key does not name a fault step."""
+    """Report an objective whose ``after`` key, the step that its time is measured from, is not one of the ``faults``."""
     if objective.after is not None and objective.after not in faults:
         known = f"fault steps: {', '.join(faults)}" if faults else "the scenario has no fault step"
         hint = at.suggest(objective.after, faults) or known
@@ -118,7 +128,11 @@ def _lint_measurable(objective: Objective, measured: AnalysedIndicator, at: Loca
 
 
 def lint_multiple_series(draft: ScenarioDraft, measured: Mapping[str, AnalysedIndicator], warned: set[str]) -> None:
-    """Warn, at its first use, about an indicator whose query may return several series. Updates ``warned``."""
+    """Warn about each indicator of a scenario whose query may return several series instead of one number.
+
+    ``measured`` holds the file's indicators. ``warned`` collects the names that were checked, so that only an indicator's first
+    use gets the warning.
+    """
     for name, at in draft.uses:
         found = measured.get(name)
         if found is None or found.facts is None or name in warned:

@@ -13,16 +13,20 @@ _MEMBER_LABEL: Final = "member"
 
 
 def probes_read_by(query: promql.Query, probes: Iterable[str]) -> tuple[str, ...]:
-    """Return the ``probes`` that a query reads, in their given order. Empty if the query names no probe."""
+    """Return the names of the health ``probes`` whose metrics a PromQL query reads, in their given order.
+
+    The result is empty if the query selects no probe by name.
+    """
     if not probe_name_matchers(query):
         return ()
     return tuple(probe for probe in probes if any(_selects_probe(selector, probe) for selector in query.selectors))
 
 
 def connect_only_probes(indicator: Indicator, indicators: Iterable[Indicator]) -> tuple[str, ...]:
-    """Return the connect-only TCP probes, among those of ``indicators``, that ``indicator`` reads.
+    """Return the names of the TCP probes that ``indicator`` reads and that only connect, without expecting a reply.
 
-    The kernel completes the handshake for a listening process, so such a probe succeeds even if the process is frozen.
+    The probes are looked up in ``indicators``. The kernel completes the handshake for a listening process, so such a probe
+    succeeds even if the process is frozen.
     """
     probes = [candidate.probe for candidate in indicators if candidate.probe is not None]
     names = [probe.name for probe in probes if isinstance(probe.check, TcpCheck) and probe.check.expect is None]
@@ -34,7 +38,7 @@ def connect_only_probes(indicator: Indicator, indicators: Iterable[Indicator]) -
 
 
 def reads_only_probes(query: promql.Query, probes: Iterable[str]) -> bool:
-    """Return whether every selector of a query reads a series of one of the given probes."""
+    """Return whether a PromQL query reads nothing but the metrics that the named health probes record."""
     known = tuple(probes)
     selectors = tuple(query.selectors)
     return bool(selectors) and all(
@@ -43,7 +47,7 @@ def reads_only_probes(query: promql.Query, probes: Iterable[str]) -> bool:
 
 
 def probe_name_matchers(query: promql.Query) -> tuple[tuple[promql.Selector, promql.Matcher], ...]:
-    """Return each matcher of a query that selects a probe by name, together with its selector."""
+    """Return each PromQL matcher such as ``probe="NAME"`` that selects a health probe by name, with its selector."""
     return tuple(
         (selector, matcher)
         for selector in query.selectors
@@ -54,7 +58,7 @@ def probe_name_matchers(query: promql.Query) -> tuple[tuple[promql.Selector, pro
 
 
 def _selects_probe(selector: promql.Selector, probe: str) -> bool:
-    """Return whether a selector matches any series of the named probe."""
+    """Return whether a PromQL selector matches any metric series that the named health probe records."""
     return any(
         selector.metric in {"", metric}
         and all(

@@ -19,11 +19,14 @@ from meshkit_chaos.slo.probe import PROBE_SERIES, PROBE_VALUE
 
 
 def lint_probe_series(series: Mapping[str, SeriesText], scenarios: Sequence[Scenario], *, at: Location) -> None:
-    """Report probe series that a test cannot simulate. ``at`` is the location of the ``series`` mapping."""
+    """Report probe metrics, such as ``probe_success``, that a scenario test defines in a way that cannot be simulated.
+
+    ``at`` is the location of the test's ``series`` mapping.
+    """
     indicators = [indicator for scenario in scenarios for indicator in scenario.indicators]
     scraped = {
         name for candidate in indicators if candidate.source == "scrape" for name in promql.parse(candidate.query).metric_names
-    }  # members export these names themselves, according to the queries
+    }  # the queries expect members to export these metrics
     probes = sorted({candidate.probe.name for candidate in indicators if candidate.probe is not None})
     for name, text in series.items():
         labels = dict(parse_series_labels(name) or ())
@@ -52,7 +55,7 @@ def _lint_one_probe_series(labels: Mapping[str, str], text: SeriesText, probes: 
 
 
 def _series_values(text: SeriesText) -> Sequence[object]:
-    """Return all values that a simulated series takes. A counter gives a single None."""
+    """Return all values that a simulated metric series takes, according to its YAML. A counter gives a single None."""
     match text:
         case FollowsText():
             return (text.good, text.bad)
@@ -65,7 +68,10 @@ def _series_values(text: SeriesText) -> Sequence[object]:
 
 
 def lint_counted_probes(world: World, scenarios: Sequence[Scenario], *, members: int, at: Location) -> None:
-    """Warn if an indicator counts successful probes, and the healthy simulated system never gives the required count."""
+    """Warn if an indicator requires a number of successful probes that a test's healthy simulated system never has.
+
+    ``world`` is the test's simulated behaviour, and ``members`` is the number of members.
+    """
     overridden = {series.probe for series in world.series if label(series.labels, "__name__") != PROBE_VALUE}
     for indicator in {candidate.name: candidate for scenario in scenarios for candidate in scenario.indicators}.values():
         name = indicator.name

@@ -95,14 +95,18 @@ def lint_missing_hold_phase(draft: ScenarioDraft) -> None:
 
 
 def _may_have_hold_phase(draft: ScenarioDraft) -> bool:
-    """Return whether time may pass after the scenario's first injection."""
+    """Return whether a run of the scenario may have a hold phase, in which time passes after a fault was injected."""
     reverted = frozenset(placed.step.revert for placed in draft.steps if isinstance(placed.step, RevertStep))
     first, *later = dropwhile(lambda step: not contains_fault(step), draft.scenario.steps)
     return _may_hold_fault(first, reverted) or any(_may_hold_fault(step, reverted, after_fault=True) for step in later)
 
 
 def _may_hold_fault(step: Step, reverted: frozenset[str], *, after_fault: bool = False) -> bool:
-    """Return whether time may pass in a step after an injection. ``after_fault`` means that an earlier step injected."""
+    """Return whether a scenario step may let time pass after a fault was injected, which gives the run a hold phase.
+
+    ``reverted`` holds the ids of the faults that a revert step names. ``after_fault`` means that an earlier step injected a
+    fault.
+    """
     match step:
         case FaultStep():
             fault = CATALOGUE.get(step.fault)
@@ -186,7 +190,10 @@ def lint_undetectable_client_faults(draft: ScenarioDraft, environment: Environme
 
 
 def _client_only_parameter(step: FaultStep, clients: set[str]) -> str:
-    """Return the name of the parameter that limits a fault to client links, or an empty string if it cuts others too."""
+    """Return the network fault's parameter (``peers`` or ``links``) that limits it to links with client programs.
+
+    The result is empty if the fault also cuts other links.
+    """
     if "peers" in step.parameters:
         return "peers" if set(names_in(str(step.parameters["peers"]))) <= clients else ""
     return "links" if step.parameters.get("links") == "clients" else ""
@@ -200,7 +207,10 @@ _MIN_BASELINE_INTERVALS: Final = _REQUIRED_BASELINE_SAMPLES + 1
 def lint_baseline(
     draft: ScenarioDraft, measured: Mapping[str, AnalysedIndicator], environment: EnvironmentDescription | None
 ) -> None:
-    """Warn if the baseline is too short for two samples of each steady-state indicator, which invalidates the run."""
+    """Warn if the baseline, the phase before the first fault, is too short for two samples of an indicator.
+
+    Each steady-state indicator needs two samples, or the run is invalid. ``measured`` holds the file's indicators.
+    """
     steady = draft.scenario.steady_state
     known = [measured[name] for name in steady.indicators if name in measured]
     if environment is not None and environment.metrics is not None and environment.metrics.external is not None:
@@ -288,11 +298,15 @@ def _lint_scenario_settings(draft: ScenarioDraft, first_by_id: dict[str, Scenari
 
 
 def _has_fault_step(draft: ScenarioDraft) -> bool:
+    """Return whether any step of the scenario, including nested ones, injects a fault."""
     return any(isinstance(placed.step, FaultStep) for placed in draft.steps)
 
 
 def _lint_renamed(drafts: list[ScenarioDraft]) -> None:
-    """Report a ``was`` id that another scenario uses or claims, because two scenarios cannot share a history."""
+    """Report a renamed scenario whose previous id (``was``) another scenario uses or claims.
+
+    Two scenarios cannot share a run history.
+    """
     line_by_id = {draft.scenario.id: draft.at.child("id").line for draft in drafts}
     for draft in drafts:
         if (was := draft.text.was) is None:

@@ -11,7 +11,10 @@ from meshkit_chaos.slo import Duration
 
 
 def lint_ramp(step: FaultStep, ramp: Ramp, fault: Fault, at: Location) -> None:
-    """Report a ramp that cannot be applied to its fault or changes nothing. ``at`` is the location of the step."""
+    """Report a ramp (a gradual change of a fault parameter) that its fault does not allow, or that changes nothing.
+
+    ``at`` is the location of the fault step.
+    """
     place = at.child("ramp")
     parameter = next((candidate for candidate in fault.parameters if candidate.name == ramp.parameter), None)
     if parameter is None:
@@ -40,7 +43,7 @@ def lint_ramp(step: FaultStep, ramp: Ramp, fault: Fault, at: Location) -> None:
 
 
 def lint_rolling_fault(step: FaultStep, fault: Fault, at: Location) -> None:
-    """Report a missing ``hold`` or a role target in a fault that targets members one at a time.
+    """Lint a fault step that targets members one at a time: it needs a ``hold`` time, and cannot select them by role.
 
     Each member is reverted before the next is targeted. The members are chosen before the run, so a role could move in the
     meantime.
@@ -65,7 +68,7 @@ def lint_step_count(steps: tuple[Step, ...], at: Location) -> None:
 
 
 def lint_repeat(step: RepeatStep, min_duration: Duration, at: Location) -> None:
-    """Warn about ``repeat: 1``, and about an interval shorter than ``min_duration``, the time of one repetition."""
+    """Warn about a repeat step that runs only once, or whose interval is shorter than one repetition (``min_duration``)."""
     if step.every > Duration(0) and min_duration > step.every:
         message = f"one repetition takes at least {min_duration}, but the next is due after {step.every}"
         at.child("every").report(

@@ -46,6 +46,7 @@ def lint_steps(draft: ScenarioDraft, environment: EnvironmentDescription | None)
 
 
 def _lint_duplicate_ids(steps: Iterable[LocatedStep]) -> None:
+    """Report each step of a scenario whose id an earlier step already has."""
     first: dict[str, Location] = {}
     for placed in steps:
         if placed.step.id in first:
@@ -70,7 +71,7 @@ class _RevertChecker:
         return active
 
     def after(self, step: Step, active: frozenset[str]) -> frozenset[str]:
-        """Check the reverts in one step, and return the ids of the faults that are active afterwards."""
+        """Check that a scenario step reverts only ``active`` faults, and return the ids of those that are active afterwards."""
         match step:
             case FaultStep():
                 self.seen.add(step.id)
@@ -107,7 +108,7 @@ class _RevertChecker:
 
 
 def _lint_fault(step: FaultStep, at: Location, environment: EnvironmentDescription | None) -> None:
-    """Report problems in a fault step's ``hold``, ``between``, ``ramp`` and ``target``."""
+    """Report lint problems in the YAML keys ``hold``, ``between``, ``ramp`` and ``target`` of a fault step."""
     fault = CATALOGUE.get(step.fault)
     if fault is not None and fault.momentary and step.hold is not None:
         hint = "remove `hold`; to wait, add a `wait` step"
@@ -146,7 +147,7 @@ def _lint_target(target: Target, at: Location, environment: EnvironmentDescripti
 
 
 def _lint_dependency_target(target: Target, at: Location, environment: EnvironmentDescription | None) -> None:
-    """Report a dependency target that is unknown, or is combined with keys that select members."""
+    """Report a fault that targets a backing service (dependency) which is unknown, or that also selects members."""
     if target != Target(dependency=target.dependency):
         hint = f"write target: {{dependency: {target.dependency}}}"
         at.report("MC118", "`dependency` cannot be combined with keys that select members", hint=hint)
@@ -156,7 +157,7 @@ def _lint_dependency_target(target: Target, at: Location, environment: Environme
 
 
 def _lint_target_in_environment(target: Target, at: Location, environment: EnvironmentDescription) -> None:
-    """Report target members and roles that the environment does not have, and a count above its size."""
+    """Report a fault's target that names unknown members or roles, or more members than the environment has."""
     members = [member.name for member in environment.members]
     for number, name in enumerate(target.names):
         if name not in members:
@@ -170,7 +171,7 @@ def _lint_target_in_environment(target: Target, at: Location, environment: Envir
 
 
 def lint_role(role: str, at: Location, environment: EnvironmentDescription) -> None:
-    """Report a role that the environment does not define."""
+    """Report a member role, such as ``leader``, that the environment does not define."""
     if role not in environment.roles:
         hint = at.suggest(role, environment.roles) or f"roles: {', '.join(environment.roles) or 'none'}"
         at.report("MC118", f"{environment.name} has no role {role!r}", hint=hint)
@@ -187,7 +188,10 @@ def known_blast_limit(radius: BlastRadius, members: int | None) -> int | None:
 
 
 def min_target_count(target: Target, members: int | None) -> int:
-    """Return the fewest members that a target selects, before roles are known. A dependency counts as zero."""
+    """Return the fewest members that a fault's target selects, before it is known which members have which role.
+
+    ``members`` is the number of members, if it is known. A target that is a dependency counts as zero.
+    """
     if target.dependency is not None:
         return 0
     if target.count is not None:
@@ -233,7 +237,7 @@ def max_simultaneous_targets(steps: tuple[Step, ...], members: int | None) -> in
     named: set[str] = set()
 
     def count_unnamed(step: FaultStep) -> int:
-        """Return the step's number of unnamed targets, and collect the targets that it names."""
+        """Return how many members a fault step targets without naming them, and collect the names that it does list."""
         named.update(step.target.names)
         return 0 if step.target.names else min_simultaneous_targets(step, members)
 
@@ -278,7 +282,11 @@ def _peak_target_count(steps: tuple[Step, ...], active: dict[str, int], count_ta
 
 
 def _isolate_branches(step: ParallelStep, active: dict[str, int], before: dict[str, int]) -> Iterable[tuple[Step, ...]]:
-    """Yield each parallel branch with ``active`` reset to ``before``, then merge what all branches left active."""
+    """Yield each branch of a parallel step, so that the caller can count its faults independently of the others.
+
+    ``active`` maps the active faults to their target counts. It is reset to ``before`` for each branch, and in the end holds
+    the faults that any branch left active.
+    """
     merged: dict[str, int] = {}
     for branch in step.branches:
         active.clear()

@@ -28,6 +28,6 @@ def template_names_of(environment: EnvironmentDescription) -> TemplateNames:
 def address_templates(
     service: ClientDescription | DependencyDescription, host: str, ports: Mapping[str, str]
 ) -> dict[str, str]:
-    """Return the values of the host and port templates of a client or dependency, by template name."""
+    """Return the values of templates such as ``${client.NAME.host}`` for a client's or dependency's host and ports."""
     prefix = f"{'client' if isinstance(service, ClientDescription) else 'dependency'}.{service.name}"
     return {f"{prefix}.host": host, **{f"{prefix}.port.{name}": number for name, number in ports.items()}}

@@ -15,7 +15,10 @@ from meshkit_chaos.scenario.environment import EnvironmentDescription
 
 
 class AttachedDriver(Driver):
-    """The driver for attached environments. Nothing is deployed, so there is no teardown and no log to collect."""
+    """The driver for attached environments, which are systems that already run and are controlled by user commands.
+
+    Nothing is deployed, so there is no teardown and no log to collect.
+    """
 
     def register(self, request: EnvironmentRequest) -> EnvironmentState:
         return register(
@@ -38,6 +41,7 @@ class AttachedDriver(Driver):
         yield f"a hosted runner must be able to reach the system at {host}; otherwise, choose your own runner with --runs-on"
 
     def pages(self, description: EnvironmentDescription) -> dict[str, str]:
+        """Return the URL of each member's metrics endpoint, by member name."""
         return {spec.name: spec.metrics for spec in resolve_attached(description, overrides={}) if spec.metrics}
 
     def needs_environment_client(self, description: EnvironmentDescription) -> bool:

@@ -72,9 +72,10 @@ def register(
     overrides: Mapping[str, str],
     may_run: Allowlist,
 ) -> EnvironmentState:
-    """Save and return the state of an attached environment, which also grants permission to run its commands later.
+    """Save and return the state of an attached (already running) environment, so that runs can use it.
 
-    Raises CannotRun if a command was not allowed, or a secret or program is missing.
+    The saved state also grants permission to run the environment's commands later. Raises CannotRun if a command was not
+    allowed, or a secret or program is missing.
     """
     command_allowlist.reject_commands(
         use for use in command_allowlist.environment_commands(description) if use.argv not in may_run
@@ -140,17 +141,17 @@ class AttachedEnvironment:
 
     @property
     def same_boot(self) -> bool:
-        """Always true, because rebooting this machine does not affect attached members."""
+        """Whether the saved state is unaffected by a reboot. Always true, because this tool did not start the members."""
         return True
 
     def allow(self, commands: Allowlist) -> None:
-        """Add commands, such as those of scenarios, to the allowlist."""
+        """Add commands, such as the probes of scenarios, to the commands that this environment is allowed to run."""
         self._may_run |= commands
 
     def doubt(self, members: Collection[str]) -> None:
-        """Mark members whose last action is unconfirmed, so that the next undo command runs whatever their state.
+        """Flag members whose last action has an unknown outcome, so that the next start or resume command always runs.
 
-        A member that appears healthy may still have a pending kill, which only the undo can cancel.
+        A member that appears healthy may still have a pending kill, which only that command can cancel.
         """
         self._unconfirmed.update(members)
 
@@ -165,6 +166,7 @@ class AttachedEnvironment:
         return await self.quiesce()
 
     async def quiesce(self) -> tuple[str, ...]:
+        """Kill the commands that a dead runner left running, and return a message for each that could not be stopped."""
         return await kill_orphaned_commands(self._folder)
 
     async def close(self) -> None:
@@ -191,6 +193,7 @@ class AttachedEnvironment:
         )
 
     async def holders(self, role: str) -> frozenset[str]:
+        """Return the members that currently have a role, such as leader."""
         return await role_holders(role, self._description, check_member=self.check, timeout_of=self._role_timeout)
 
     def _role_timeout(self, check: Check) -> Duration:
@@ -205,7 +208,10 @@ class AttachedEnvironment:
         )
 
     async def _check_command(self, spec: MemberSpec, check: CommandCheck, within: Duration) -> CheckResult:
-        """Run a command check in the same way as a lever, with the environment variables needed to reach the members."""
+        """Run a command check against a member, with the environment variables needed to reach the members.
+
+        An error in running the command is returned as a failed check.
+        """
         try:
             result = await self._run(spec, check.argv, what=f"the check {check.argv[0]!r} of {spec.name}", within=within)
         except (EnvironmentProblem, CannotRun) as error:
@@ -213,6 +219,7 @@ class AttachedEnvironment:
         return command_result(check.argv[0], result.status, result.tail)
 
     async def pull(self, call: LeverCall) -> None:
+        """Run an action, such as kill, pause or start, on a member by means of the user-configured command."""
         spec = self._spec(call.member)
         match call:
             case Kill() | Stop():
@@ -260,7 +267,10 @@ class AttachedEnvironment:
             return False
 
     async def _run_lever(self, spec: MemberSpec, call: LeverCall) -> None:
-        """Run a lever's command. A failure is ignored if the member is already in the intended state."""
+        """Run the user's command for an action, such as kill or start, on a member.
+
+        A failure is ignored if the member is already in the intended state.
+        """
         name = lever_name(call)
         lever = self._description.levers.get(name)
         if lever is None:
@@ -285,9 +295,10 @@ class AttachedEnvironment:
             self._unconfirmed.discard(spec.name)
 
     async def _wait_until_gone(self, spec: MemberSpec, before: MemberState) -> None:
-        """Wait until a killed or stopped member is down or replaced, for at most the lever timeout.
+        """Wait until a killed or stopped member is down or replaced, for at most the environment's ``lever_timeout``.
 
-        A timeout is not an error here, because the run decides whether the fault took effect.
+        ``before`` is the member's state before the action. A timeout is not an error here, because the run decides whether the
+        fault took effect.
         """
         clock = SystemClock()
         deadline = clock.monotonic_ns() + self._description.lever_timeout.ns
@@ -349,7 +360,7 @@ class AttachedEnvironment:
         return dict(zip(self._specs, await asyncio.gather(*map(observe_member, self._specs.values())), strict=True))
 
     async def _observe_member(self, spec: MemberSpec) -> MemberState:
-        """Determine a member's state with the configured observations.
+        """Determine whether a member is up or paused, and its identity and digests, with the user-configured checks.
 
         The paused check comes first, because a paused member is up but may not respond to the up check.
         """
@@ -392,7 +403,7 @@ class AttachedEnvironment:
         return result.first_line
 
     async def _run_observation(self, spec: MemberSpec, argv: tuple[str, ...], question: str) -> CommandResult:
-        """Run an observation command for a member. ``question`` describes it in error messages."""
+        """Run a user-configured command that reports part of a member's state. ``question`` describes it in errors."""
         return await self._run(
             spec, argv, what=f"the command that determines {question}", within=self._description.lever_timeout
         )
@@ -419,7 +430,7 @@ class AttachedEnvironment:
 
 
 def _is_in_target_state(lever: LeverName, state: MemberState) -> bool:
-    """Return whether a member is already in the state that a lever would put it in."""
+    """Return whether a member is already in the state that an action (kill, stop, start, pause, resume) leads to."""
     match lever:
         case "kill" | "stop":
             return not state.up

@@ -25,9 +25,10 @@ _ACCESS_VARIABLES: Final = (
 def resolve_attached(
     description: EnvironmentDescription, *, overrides: Mapping[str, str], environ: Mapping[str, str] | None = None
 ) -> tuple[MemberSpec, ...]:
-    """Build the member specs of an attached environment, with the hosts and ports from its file.
+    """Build the member specs of an attached (already running) system, with the hosts and ports from its YAML file.
 
-    Each spec's ``env`` is the environment for that member's commands, inherited from ``environ`` or this process.
+    Each spec's ``env`` holds the environment variables for that member's commands, inherited from ``environ`` or this process.
+    ``overrides`` replaces the values of the file's variables.
     """
     variables = environment_values(description, overrides)
     values = {
@@ -55,7 +56,7 @@ def resolve_attached(
 
 
 def _member_values(member: MemberDescription, index: int, variables: Mapping[str, str]) -> dict[str, str]:
-    """Return the template values of one attached member: the variables, and its name, index, host and ports."""
+    """Return the values for ``${...}`` placeholders of one member: the variables, and its name, index, host and ports."""
     values = {**variables, "member.name": member.name, "member.index": str(index)}
     if member.host:
         values["member.host"] = render(member.host, values)

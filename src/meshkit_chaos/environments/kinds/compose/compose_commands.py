@@ -33,7 +33,10 @@ IMAGE_TIMEOUT_S: Final = 1800
 
 
 class ComposeProject:
-    """Runs Compose commands for one project, whose files are read once. Every method raises EnvironmentProblem."""
+    """A runner of Docker Compose commands for one project, whose files are read once.
+
+    Every method raises EnvironmentProblem.
+    """
 
     def __init__(self, state: EnvironmentState) -> None:
         self._settings = compose_settings_of(state.description)
@@ -56,7 +59,7 @@ class ComposeProject:
         return self._model
 
     async def fetch_images(self, engine: DockerEngine, report: Callable[[str], None]) -> None:
-        """Build the images of services with a ``build`` section, and pull the images that the Engine lacks."""
+        """Build the images of services with a ``build`` section, and pull the images that the Docker Engine lacks."""
         model = with_named_images(await self.load_model())
         built = {service["image"] for service in model["services"].values() if "build" in service}
         if built:
@@ -71,7 +74,10 @@ class ComposeProject:
                 await self._run_with_model(model, "pull", "--quiet", name, within_s=IMAGE_TIMEOUT_S)
 
     async def up(self, members: Mapping[str, ServiceOverrides], *, only: str = "") -> None:
-        """Start all services in ``depends_on`` order, or ``only`` one member."""
+        """Run ``compose up`` for all services in ``depends_on`` order, or ``only`` for one member.
+
+        ``members`` holds the changes to make to each member's service definition.
+        """
         model = await self.load_model()
         selection = ("--no-deps", run_service_name(only, map_members_to_services(model, members)[only])) if only else ()
         run_model = isolate_project(model, project_name_for_marker(self._marker), members)
@@ -87,9 +93,10 @@ class ComposeProject:
     async def _run(
         self, options: tuple[str, ...], command: tuple[str, ...], *, stdin: bytes = b"", within_s: float = 30
     ) -> bytes:
-        """Run a Compose command and return its output.
+        """Run a Docker Compose command and return its output.
 
-        The process carries the environment's marker, so that it can be killed if it outlives its runner.
+        The process is tagged with the test environment's unique id (its marker), so that it can be killed if it outlives its
+        runner.
         """
         variables = {name: self._secrets.reveal(render(text, self._values)) for name, text in self._settings.variables.items()}
         env = build_docker_env(self._engine) | variables | self._engine | {MARKER_VARIABLE: self._marker}

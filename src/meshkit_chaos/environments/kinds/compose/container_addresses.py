@@ -42,7 +42,7 @@ class EngineLocation:
 
     @property
     def remote(self) -> bool:
-        """Whether the Engine runs on another machine."""
+        """Whether the Docker Engine runs on another machine."""
         return self.host != _LOOPBACK
 
     def route(self, container: Container, port: int) -> tuple[str, int] | None:
@@ -59,7 +59,10 @@ class EngineLocation:
 
 
 async def locate_engine(engine: DockerEngine) -> EngineLocation:
-    """Determine the Engine's host, and whether its containers are directly reachable. Raises EnvironmentProblem."""
+    """Determine the Docker Engine's host, and whether this process can reach its containers' addresses directly.
+
+    Raises EnvironmentProblem.
+    """
     address = await find_engine_address(engine.variables)
     if not address.startswith("unix://"):
         host = urlsplit(address if "://" in address else f"tcp://{address}").hostname
@@ -82,7 +85,7 @@ def _attribute_to_engine() -> Iterator[None]:
 
 
 class ContainerRoutes(HostLocation):
-    """Connects to a project's containers by name, and to any other host as usual."""
+    """A connector that reaches a Compose project's containers by their names, and any other host as usual."""
 
     def __init__(self, containers: ProjectContainers) -> None:
         self._containers = containers
@@ -117,9 +120,10 @@ class ContainerRoutes(HostLocation):
             raise OSError(errno.ECONNREFUSED, error.message) from error
 
     async def resolve_command_values(self, argv: tuple[str, ...], values: Mapping[str, str]) -> dict[str, str]:
-        """Return template values for a local command, with container names replaced by reachable addresses and ids.
+        """Return the values for a local command's ``${...}`` placeholders, made usable from outside the containers.
 
-        Raises EnvironmentProblem.
+        Container names and ports that ``argv`` uses are replaced by reachable addresses and container ids. Raises
+        EnvironmentProblem.
         """
         resolved = dict(values)
         if any("${member.container}" in word for word in argv):

@@ -35,7 +35,7 @@ class ContainerLifecycle:
         self._run_check, self._redactor = ask, redactor
 
     async def kill(self, member: str) -> None:
-        """Kill a member's container. The Engine treats this as a manual stop, so no restart policy applies."""
+        """Kill a member's container. The Docker Engine treats this as a manual stop, so no restart policy applies."""
         if not await self._signal_and_wait(member, lambda _: "SIGKILL", within_s=_KILL_TIMEOUT_S):
             raise EnvironmentProblem(f"{member} is still running {_KILL_TIMEOUT_S:g} s after it was killed")
 

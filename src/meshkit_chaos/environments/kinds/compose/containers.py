@@ -123,7 +123,7 @@ class Container:
     def configuration_digest(self, *, without: Collection[str]) -> str:
         """Return a hash of the container's command, user, mount points and environment variables.
 
-        ``without`` names the variables to leave out, which only a joining member has.
+        ``without`` names the variables to leave out, which a member has only when it rejoins its cluster.
         """
         config = self.facts["Config"]
         variables = sorted(entry for entry in config["Env"] or () if entry.partition("=")[0] not in without)
@@ -144,9 +144,9 @@ class ProjectContainers:
         self._ids: dict[str, str] = {}
 
     async def listed(self) -> dict[str, Container]:
-        """Return all the project's containers by name, with only the details of ``docker ps``.
+        """Return all the Compose project's containers by name, with only the details of ``docker ps``.
 
-        This includes stopped containers and non-members, but not the containers of ``compose run``. The Engine responds
+        This includes stopped containers and non-members, but not the containers of ``compose run``. The Docker Engine responds
         immediately, whereas ``inspect`` waits for a container that is slow to start its health check.
         """
         entries = await self.engine.list_by_label("containers", f"{PROJECT_LABEL}={self.project}")
@@ -185,7 +185,7 @@ class ProjectContainers:
         return Container(facts) if facts is not None else None
 
     def _name_from_labels(self, labels: Mapping[str, str], services: Collection[str]) -> str:
-        """Return a container's name: ``SERVICE``, or ``SERVICE-N`` for a replica."""
+        """Derive a container's member name from its Compose labels: ``SERVICE``, or ``SERVICE-N`` for a replica."""
         service, number = to_member_name(labels[_SERVICE_LABEL]), labels.get(_NUMBER_LABEL, "1")
         numbered = f"{service}-{to_member_name(number)}"
         is_replica = number != "1" or (numbered in self.members and numbered not in services)

@@ -63,7 +63,10 @@ class ProjectDeployment:
         return facts
 
     async def up(self, location: EngineLocation, *, joining: str = "") -> None:
-        """Start all services, or only the ``joining`` member. No port is ever opened to another machine."""
+        """Start all Compose services, or only the member that is ``joining`` its cluster again.
+
+        ``location`` determines whether ports must be published. No port is ever opened to another machine.
+        """
         reveal = self._secrets.reveal
         changes = {
             spec.name: ServiceOverrides(
@@ -92,7 +95,7 @@ class ProjectDeployment:
                 await self._containers.engine.request("DELETE", f"/volumes/{volume}", allow=GONE)
 
     async def remove(self) -> tuple[str, ...]:
-        """Remove the project and its copied binaries, and return a description of each leftover."""
+        """Remove the Compose project and its copied binaries, and describe each resource that could not be removed."""
         anonymous = frozenset[str]().union(*self._volumes.all().values())
         quiet_s = 0 if self._compose_finished else QUIET_S
         leftovers = await remove_project(

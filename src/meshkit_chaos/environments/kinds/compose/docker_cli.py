@@ -1,4 +1,4 @@
-"""Discovery of the user's ``docker`` and Compose programs, and of the Engine that they use."""
+"""Discovery of the user's ``docker`` and Compose programs, and of the Docker Engine that they use."""
 
 from __future__ import annotations
 
@@ -17,9 +17,9 @@ _INSTALL_HINT: Final = "see https://docs.docker.com/compose/install/"
 
 
 async def detect_engine() -> dict[str, str]:
-    """Return environment variables that select the Engine which ``docker`` currently uses.
+    """Return environment variables, such as ``DOCKER_HOST``, that select the Docker Engine which is currently in use.
 
-    The variables keep selecting that Engine after a later ``docker context use``.
+    The variables keep selecting that Docker Engine after a later ``docker context use``.
     """
     chosen = {name: os.environ[name] for name in _ENGINE_VARIABLES if os.environ.get(name)}
     if "DOCKER_HOST" in chosen:
@@ -29,12 +29,12 @@ async def detect_engine() -> dict[str, str]:
 
 
 async def find_engine_address(engine: Mapping[str, str]) -> str:
-    """Return the address that the Engine listens on, in the format of ``DOCKER_HOST``."""
+    """Return the address of the Docker Engine that the variables in ``engine`` select, in ``DOCKER_HOST`` format."""
     return engine.get("DOCKER_HOST") or (await _inspect_context(engine))[1]
 
 
 async def _inspect_context(engine: Mapping[str, str]) -> tuple[str, str]:
-    """Return the name and the Engine address of the selected Docker context."""
+    """Return the name and the daemon address of the Docker context that the variables in ``engine`` select."""
     output = await capture_output(
         ("docker", "context", "inspect"), what="`docker context inspect`", env=build_docker_env(engine)
     )
@@ -46,7 +46,7 @@ async def _inspect_context(engine: Mapping[str, str]) -> tuple[str, str]:
 
 
 def build_docker_env(engine: Mapping[str, str]) -> dict[str, str]:
-    """Return this process's environment variables, changed so that ``docker`` uses exactly this Engine."""
+    """Return this process's environment variables, with those that select a Docker Engine replaced by ``engine``."""
     return {name: text for name, text in os.environ.items() if name not in _ENGINE_VARIABLES} | dict(engine)
 
 

@@ -53,7 +53,7 @@ T = TypeVar("T")
 
 
 def _run_preflight(coroutine: Coroutine[object, object, T]) -> T:
-    """Run a coroutine that precedes all faults, and convert its EnvironmentProblem to CannotRun."""
+    """Run a preparation step that precedes all faults, and convert its EnvironmentProblem to CannotRun."""
     try:
         return asyncio.run(coroutine)
     except EnvironmentProblem as error:
@@ -65,9 +65,10 @@ def _print_progress(line: str) -> None:
 
 
 class ComposeDriver(Driver):
-    """The driver for Docker Compose environments.
+    """The driver that prepares, opens and removes Docker Compose environments.
 
-    A project's name contains the environment's marker, so the project can be found and removed without any saved state.
+    A project's name contains the environment's unique id (its marker), so the project can be found and removed without any
+    saved state.
     """
 
     def __init__(self) -> None:
@@ -79,7 +80,7 @@ class ComposeDriver(Driver):
     async def prepare(self, request: EnvironmentRequest) -> ComposeEnvironment:
         """Read and validate the Compose files, fetch the images, and return the environment, not yet deployed.
 
-        Raises EnvironmentProblem if the plan cannot work on this Engine.
+        Raises EnvironmentProblem if the run's plan cannot work on this Docker Engine.
         """
         plan, image = request.plan, compose_settings_of(request.description).helper_image
         async with aclosing(DockerEngine(await detect_engine())) as engine:
@@ -122,12 +123,15 @@ class ComposeDriver(Driver):
         return ComposeEnvironment(state, folder)
 
     def kill_members(self, marker: str, *, data: str) -> None:
-        """Kill the processes with this marker, because a Compose that outlived its runner would go on creating containers."""
+        """Kill the local processes that are tagged with ``marker``, the unique id of a test environment.
+
+        A Compose process that outlived its runner would otherwise go on creating containers.
+        """
         del data
         kill_all(marker, within_s=2.0)
 
     async def sweep(self, description: EnvironmentDescription, *, marker: str, data: str) -> tuple[str, ...]:
-        """Remove the Compose project with this marker, and return a description of each leftover."""
+        """Remove the Compose project of the environment whose unique id is ``marker``, and describe what remains."""
         async with aclosing(DockerEngine(await detect_engine())) as engine:
             return await remove_project(engine, project_name_for_marker(marker), anonymous=(), quiet_s=QUIET_S)
 
@@ -136,7 +140,7 @@ class ComposeDriver(Driver):
         return await collect_container_logs(environment.containers, into, environment.secrets.redactor)
 
     def find_unsupported_faults(self, plan: Plan) -> list[str]:
-        """Return the reasons why the Engine's kernel cannot inject the plan's network faults.
+        """Return the reasons why the kernel of the Docker host cannot inject the network faults of a run's plan.
 
         The ``plan`` command calls this too, and must run nothing that a YAML file names. A custom helper image is therefore
         only tested by ``prepare``.
@@ -154,14 +158,17 @@ class ComposeDriver(Driver):
             return [error.with_hint]
 
     async def _missing_kernel_features(self, engine: DockerEngine, image: str) -> Mapping[str, str]:
-        """Return the network features that the Engine's kernel lacks, with reasons. Cached for all scenarios."""
+        """Return the features for network faults (nftables, htb, netem) that the Docker host's kernel lacks, with reasons.
+
+        The result is cached for all scenarios.
+        """
         if (engine.name, image) not in self._kernels:
             await ensure_helper_image(engine, image, _print_progress)
             self._kernels[engine.name, image] = await find_missing_kernel_features(engine, image)
         return self._kernels[engine.name, image]
 
     def describe_ci_requirements(self, description: EnvironmentDescription) -> Iterator[str]:
-        """Yield a note for CI setup if the environment uses an existing project, which a hosted runner does not have."""
+        """Yield a CI setup warning if the environment uses an existing Compose project, which a hosted runner lacks."""
         if project := compose_settings_of(description).project:
             yield (
                 f"the project {project} does not exist on a hosted runner; set DOCKER_HOST, or choose your own runner with "

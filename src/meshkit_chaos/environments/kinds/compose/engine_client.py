@@ -31,9 +31,9 @@ _FRAME_HEADER_BYTES: Final = 8
 
 
 class DockerEngine:
-    """A client for one Docker Engine. Every method raises EnvironmentProblem.
+    """An HTTP API client for one Docker Engine. Every method raises EnvironmentProblem.
 
-    ``variables`` are the environment variables that select the Engine, as ``detect_engine`` returns them.
+    ``variables`` are the environment variables that select the Docker Engine, as ``detect_engine`` returns them.
     """
 
     def __init__(self, variables: Mapping[str, str]) -> None:
@@ -47,7 +47,10 @@ class DockerEngine:
     async def request(
         self, method: str, path: str, *, body: object = None, allow: Collection[int] = (), **query: str | int
     ) -> httpx2.Response:
-        """Send a request to the Engine and return the response. ``allow`` lists the error statuses that do not raise."""
+        """Send an API request to the Docker Engine and return the response.
+
+        ``allow`` lists the error statuses that do not raise.
+        """
         try:
             response = await self._client.request(method, path, params=query, json=body)
         except httpx2.HTTPError as error:
@@ -103,7 +106,7 @@ class DockerEngine:
         self._dialers.clear()
 
     async def _connect(self) -> Streams:
-        """Open a connection to the Engine, by its Unix socket or through ``docker system dial-stdio``."""
+        """Open a connection to the Docker Engine, by its Unix socket or through ``docker system dial-stdio``."""
         if self.name.startswith("unix://"):
             return await asyncio.open_unix_connection(self.name.removeprefix("unix://"))
         our_end, child_end = socket.socketpair()
@@ -120,7 +123,7 @@ class DockerEngine:
             return await asyncio.open_unix_connection(sock=our_end.dup())
 
     async def _unreachable_error(self, error: Exception) -> EnvironmentProblem:
-        """Build the error for an unresponsive Engine, preferring the stderr of ``dial-stdio`` as the reason."""
+        """Build the error for an unresponsive Docker Engine, preferring the stderr of ``dial-stdio`` as the reason."""
         reason = str(error) or type(error).__name__
         if self._dialers and (errors := self._dialers[-1].stderr) is not None:
             with contextlib.suppress(TimeoutError, RuntimeError):  # still running, or another request is reading it
@@ -130,7 +133,7 @@ class DockerEngine:
 
 
 def _error_message(response: httpx2.Response) -> str:
-    """Return the message in an error response of the Engine, or else its status code."""
+    """Return the message in an error response of the Docker Engine, or else its status code."""
     try:
         return str(response.json()["message"])
     except (ValueError, LookupError, TypeError):

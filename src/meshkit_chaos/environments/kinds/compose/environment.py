@@ -68,8 +68,8 @@ from meshkit_chaos.slo import Check, CheckResult, CommandCheck, Duration
 class ComposeEnvironment:
     """An environment whose members are the containers of a Docker Compose project.
 
-    ``folder`` is its state directory. Pass ``project`` if the Compose files were already read, and ``shapes`` if the run will
-    inject network faults.
+    ``folder`` is its state directory. Pass ``project`` if the Compose files were already read, and ``shapes=True`` if the run
+    will inject network faults.
     """
 
     data_folder = ""
@@ -182,7 +182,10 @@ class ComposeEnvironment:
         await self._lifecycle.stop(call.member, self._description.stop_within)
 
     async def _start(self, spec: MemberSpec, *, joining: bool = False) -> None:
-        """Start or recreate a member's container, reapply the active faults, and wait until the member is ready."""
+        """Start a member's container, reapply the active faults, and wait until the member is ready.
+
+        With ``joining``, the container is created anew, for a member that rejoins its cluster.
+        """
         self._running_since.pop(spec.name, None)
         require_unchanged_binary(spec, self.state)
         async with self._links.turn:
@@ -220,14 +223,14 @@ class ComposeEnvironment:
         await self._start(spec, joining=await self.containers.find(spec.name) is None)
 
     async def _build_roster(self, *, excluding: str = "") -> MembershipClient:
-        """Return an editor for the system's membership list that uses the running members, except ``excluding``."""
+        """Return a client that edits the cluster's membership list through the running members, except ``excluding``."""
         up = [name for name, one in (await self.containers.all()).items() if name != excluding and one.up and not one.paused]
         return MembershipClient.from_description(
             self._description, self._specs, up=lambda: up, secrets=self.secrets, client=self._client
         )
 
     async def _change_condition(self, call: Impose | Lift, spec: MemberSpec) -> None:
-        """Apply or revert a CPU limit, a memory limit or a named action on a member."""
+        """Apply (``Impose``) or revert (``Lift``) a CPU limit, a memory limit or a user-defined action on a member."""
         match call:
             case Impose(condition=limit) if condition_name(limit) in RESOURCES:
                 await self._limits.impose(spec.name, call.layer, limit)
@@ -256,7 +259,7 @@ class ComposeEnvironment:
         return states
 
     async def observe_each(self) -> dict[str, MemberState | EnvironmentProblem]:
-        """Return each member's basic state, or the error that prevented reading it."""
+        """Return each member's state without its active faults, or the error that prevented reading it."""
         try:
             found = await self.containers.all()
         except EnvironmentProblem as error:
@@ -281,6 +284,7 @@ class ComposeEnvironment:
         )
 
     async def holders(self, role: str) -> frozenset[str]:
+        """Return the members that currently have a role, such as leader."""
         return await role_holders(role, self._description, check_member=self.check, timeout_of=timeout_for_check)
 
     async def ping_gateway(self) -> None:
@@ -308,7 +312,10 @@ class ComposeEnvironment:
     async def run_member_command(
         self, member: str, argv: tuple[str, ...], *, what: str, within: Duration, undoes: bool
     ) -> CommandResult:
-        """Run a user-defined command for a member on this machine, with ``docker`` pointed at the environment's Engine."""
+        """Run a user-defined command for a member on this machine, with ``docker`` set to the environment's Docker Engine.
+
+        ``undoes`` marks a command that reverts a fault. ``what`` names the command in messages.
+        """
         runner = CommandRunner.beside(self._description.path, secrets=self.secrets, may_run=self._may_run)
         values = await self._routes.resolve_command_values(argv, self._spec(member).values)
         env = build_docker_env(saved_engine_variables(self.state)) | {MARKER_VARIABLE: self.marker}
@@ -333,7 +340,7 @@ class ComposeEnvironment:
         return self._server
 
     async def quiesce(self) -> tuple[str, ...]:
-        """End the commands that a runner left behind, and return a description of any that remain."""
+        """Kill the commands that a dead runner left running, and return a message for each that could not be stopped."""
         return await kill_orphaned_commands(self._folder)
 
     async def teardown(self) -> tuple[str, ...]:

@@ -33,16 +33,16 @@ _ENGINE_PREFIX: Final = "engine."
 
 
 def saved_engine_variables(state: EnvironmentState) -> dict[str, str]:
-    """Return the variables that select the Engine on which the environment was created.
+    """Return the environment variables that select the Docker Engine on which the test environment was created.
 
-    A later ``recover`` must use that Engine, whichever Engine its shell selects.
+    A later ``recover`` must use that Docker Engine, whichever one its shell selects.
     """
     values = state.members[0].values
     return {name.removeprefix(_ENGINE_PREFIX): text for name, text in values.items() if name.startswith(_ENGINE_PREFIX)}
 
 
 def project_name_for_marker(marker: str) -> str:
-    """Return the Compose project name for an environment marker.
+    """Return the Compose project name that is derived from ``marker``, the unique id of a test environment.
 
     Compose labels everything with the project name, so all containers, networks and volumes carry the marker.
     """
@@ -50,7 +50,7 @@ def project_name_for_marker(marker: str) -> str:
 
 
 def project_name_of(state: EnvironmentState) -> str:
-    """Return the environment's Compose project name: the configured one, or else one derived from its marker."""
+    """Return the environment's Compose project name: the configured one, or else one derived from its unique id."""
     return compose_settings_of(state.description).project or project_name_for_marker(state.marker)
 
 
@@ -60,9 +60,10 @@ def binaries_directory(folder: Path) -> Path:
 
 
 def resolve_state(request: EnvironmentRequest, engine: Mapping[str, str]) -> EnvironmentState:
-    """Build the environment's state from a request, with all templates except secrets filled in.
+    """Build the state of a Compose environment from a request, with all placeholders except secrets filled in.
 
-    Each member's host is its name, and its ports are the ports inside its container.
+    Each member's host is its name, and its ports are the ports inside its container. ``engine`` holds the environment variables
+    that select the Docker Engine.
     """
     description = with_absolute_paths(with_variables(request.description, request.variables))
     numbers = compose_settings_of(description).ports | {member.name: member.numbers for member in description.members}
@@ -93,7 +94,7 @@ def resolve_state(request: EnvironmentRequest, engine: Mapping[str, str]) -> Env
 def _build_member_spec(
     described: ProgramDescription, description: EnvironmentDescription, values: dict[str, str]
 ) -> MemberSpec:
-    """Build the spec of a member, client or dependency, with its templates filled in."""
+    """Build the spec of a member, client or dependency container, with its placeholders filled in from ``values``."""
     spec = MemberSpec(name=described.name, argv=(), env={}, folder="", log="", values=values)
     if not isinstance(described, MemberDescription):
         client = isinstance(described, ClientDescription)

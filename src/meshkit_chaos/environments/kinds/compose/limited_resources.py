@@ -1,4 +1,4 @@
-"""Reading and setting a container's CPU and memory limits in the Engine's format, and parsing its statistics."""
+"""Reading and setting a container's CPU and memory limits in Docker's format, and parsing its statistics."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ class ResourceUsage:
 
     @classmethod
     def read(cls, stats: Mapping[str, Any], at: int) -> ResourceUsage:
-        """Parse a response of the Engine's ``stats`` endpoint that was received at the time ``at``.
+        """Parse a container's usage from a response of Docker's ``stats`` endpoint, received at the time ``at``.
 
         ``reclaims`` counts failed allocations on cgroup v1, and the pages scanned because of them on cgroup v2.
         """
@@ -64,7 +64,7 @@ class LimitedResource(Protocol):
         ...
 
     def limit(self, config: HostConfig) -> float:
-        """Return the limit in a container's ``HostConfig``, or 0 if it has none."""
+        """Return this resource's limit from a Docker container's ``HostConfig``, or 0 if it has none."""
         ...
 
     def build_update(self, before: HostConfig, limit: float) -> dict[str, int]:
@@ -80,7 +80,7 @@ class LimitedResource(Protocol):
 
 
 class _Cpu:
-    """The CPU limit, in cores. The Engine accepts a limit only in the form that the container already uses."""
+    """A container's CPU limit, in cores. Docker accepts a limit only in the form that the container already uses."""
 
     settings: tuple[str, ...] = ("NanoCpus", "CpuQuota", "CpuPeriod")
     depends_on_usage = False
@@ -96,7 +96,7 @@ class _Cpu:
         return float(config["NanoCpus"] / 1e9 or max(0, config["CpuQuota"]) / (config["CpuPeriod"] or _DEFAULT_PERIOD_US))
 
     def build_update(self, before: HostConfig, limit: float) -> dict[str, int]:
-        """Return the ``HostConfig`` fields that set this CPU limit, in the same form as ``before``."""
+        """Return the Docker ``HostConfig`` fields that set a CPU limit, in the form of the original settings ``before``."""
         if before["NanoCpus"]:
             return {"NanoCpus": round(limit * 1e9)}
         return {"CpuQuota": round(limit * (before["CpuPeriod"] or _DEFAULT_PERIOD_US)) or -1}
@@ -112,7 +112,7 @@ class _Cpu:
 
 
 class _Memory:
-    """The memory limit, in bytes. A container under a fault gets almost no swap."""
+    """A container's memory limit, in bytes. A container under a fault gets almost no swap."""
 
     settings: tuple[str, ...] = ("Memory", "MemorySwap")
     depends_on_usage = True

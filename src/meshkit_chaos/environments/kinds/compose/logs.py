@@ -79,7 +79,10 @@ async def collect_container_logs(
 
 
 async def _fetch_engine_time(engine: DockerEngine) -> str:
-    """Return the Engine's own clock as a Unix timestamp, because a query for events up to a future time would block."""
+    """Return the Docker Engine's current time as a Unix timestamp.
+
+    The local clock is not used, because a query for Docker events up to a future time would block.
+    """
     return f"{datetime.fromisoformat((await engine.get('/info'))['SystemTime']).timestamp():.6f}"
 
 

@@ -50,7 +50,10 @@ def describe_unsupported_faults(plan: Plan, missing: Mapping[str, str]) -> Itera
 
 
 async def ensure_helper_image(engine: DockerEngine, image: str, report: Callable[[str], None]) -> None:
-    """Build the default helper image or pull a custom one, unless the Engine has it. Raises EnvironmentProblem."""
+    """Make sure that Docker has the image of the helper container that injects network faults.
+
+    The default image is built, and a custom image is pulled. Raises EnvironmentProblem.
+    """
     if await engine.get(f"/images/{image}/json") is not None:
         return
     action, args = (
@@ -70,8 +73,8 @@ async def ensure_helper_image(engine: DockerEngine, image: str, report: Callable
 async def find_missing_kernel_features(engine: DockerEngine, image: str) -> dict[str, str]:
     """Test nftables, htb and netem in an isolated helper container, and return the error of each that fails.
 
-    This uses ``docker run``, which continues if this process is killed: the Engine never removes a container that was created
-    but not started. Raises EnvironmentProblem.
+    This uses ``docker run``, which continues if this process is killed: the Docker Engine never removes a container that was
+    created but not started. Raises EnvironmentProblem.
     """
     script = "; ".join(f"said=$({line} 2>&1) || echo {feature} $said" for feature, line in _FEATURE_TESTS.items())
     argv = ("docker", "run", "--rm", *_CONFINEMENT_OPTIONS, "--user=0", "--entrypoint=sh", "--", image, "-fc", script)

@@ -1,4 +1,4 @@
-"""Network faults between containers: each layer is recorded first, then applied to the members' namespaces.
+"""Network faults between containers: each fault's rules (a layer) are recorded, then installed in the members.
 
 The active layers are read back from the kernel. A layer that is only partly installed or partly removed is reported as "LAYER
 (in part)", which counts neither as a fault that took effect nor as a clean rollback.
@@ -58,14 +58,17 @@ class ContainerLinks:
         """Held while the rules and their undo records may disagree, so that they are not observed in that state."""
 
     async def prestart_helpers(self) -> None:
-        """Start all helper containers and keep them running, so that faults start and end within milliseconds."""
+        """Start the helper containers that inject network faults, and keep them running.
+
+        Faults then start and end within milliseconds.
+        """
         self._keeps_helpers = True
         async with self.turn:
             up = await self._running_members()
             await self._read_rules(up, required=up)
 
     async def shape(self, call: Shape) -> None:
-        """Record a network fault on the links from one member, then install its rules."""
+        """Record a network fault on the traffic that one member sends to others, then install its nftables and tc rules."""
         if reason := container_policy_limitation(call.policy):
             raise EnvironmentProblem(reason)
         for name, container in (await self._containers.all()).items():
@@ -80,7 +83,7 @@ class ContainerLinks:
             await self._sync_rules()
 
     async def unshape(self, call: Unshape) -> None:
-        """Remove one network fault layer from a member's links, then delete its undo record."""
+        """Remove the rules of one network fault from a member's outgoing links, then delete the fault's undo record."""
         key = layer_key(call.member, call.layer)
         async with self.turn:
             await self._sync_rules(without=key)
@@ -89,15 +92,16 @@ class ContainerLinks:
             self._notes.delete(key)
 
     async def reapply(self) -> None:
-        """Reinstall the active rules after a member has started. The caller must hold the ``turn`` lock.
+        """Reinstall the rules of the active network faults after a member's container has started.
 
-        A restarted member has an empty network namespace, and may have a new address.
+        A restarted member has an empty network namespace, and may have a new address. The caller must hold the lock
+        ``self.turn``.
         """
         if self._notes.all():
             await self._sync_rules()
 
     async def read_active_layers(self) -> dict[str, dict[str, PacketCounts]]:
-        """Return the packet counts of the network faults that are installed in the kernel, by sender and layer."""
+        """Return the packet counts of the network faults that are installed in the kernel, by sending member and fault id."""
         async with self.turn:
             recorded = self._notes.all()
             if not recorded and not await self._helpers.listed():
@@ -119,7 +123,10 @@ class ContainerLinks:
         return counts
 
     async def _sync_rules(self, *, without: str = "") -> None:
-        """Make the rules in each member's namespace match the recorded layers, leaving out the layer ``without``."""
+        """Make the nftables and tc rules in each member's network namespace match the recorded network faults.
+
+        ``without`` is the key of a fault to leave out, because it is being removed.
+        """
         recorded, up = self._notes.all(), await self._running_members()
         found = await self._read_rules(up, required=_affected_members(recorded.values()))
         layers = self._unexpired(layer for key, layer in recorded.items() if key != without)
@@ -134,7 +141,10 @@ class ContainerLinks:
         )
 
     async def _read_rules(self, up: Mapping[str, Container], *, required: Collection[str]) -> dict[str, InstalledRules]:
-        """Read the installed rules of the members that have a helper, first starting one for each ``required`` member."""
+        """Read the installed network fault rules of each running member (``up``) that has a helper container.
+
+        A helper container is first started for each ``required`` member that lacks one.
+        """
         running = await self._helpers.listed()
         lasting_s = self._helper_lifetime_s(self._unexpired(self._notes.all().values()))
 
@@ -155,7 +165,8 @@ class ContainerLinks:
     async def _gather_by_member(self, up: Mapping[str, Container], work: Mapping[str, Awaitable[T]]) -> dict[str, T]:
         """Await one operation per member concurrently, each to completion, and return the results by member.
 
-        A member that died in the meantime has lost its rules, so its error is ignored and it is left out.
+        ``up`` holds the members' containers from before the operations. A member that died in the meantime has lost its network
+        fault rules, so its error is ignored and it is left out.
         """
         done = {}
         for name, result in zip(work, await asyncio.gather(*work.values(), return_exceptions=True), strict=True):
@@ -172,7 +183,7 @@ class ContainerLinks:
     async def _running_members(self) -> dict[str, Container]:
         """Return the containers of the running members that have their own network namespace.
 
-        Rules in a shared namespace would affect the host or another container.
+        Network fault rules in a shared namespace would affect the host or another container.
         """
         found = await self._containers.all()
         return {name: one for name, one in found.items() if name in self._ports and one.up and not one.shared_network}
@@ -181,23 +192,26 @@ class ContainerLinks:
         return {name: LinkEndpoint(addresses=one.addresses, ports=self._ports[name]) for name, one in up.items()}
 
     def _unexpired(self, layers: Iterable[LinkLayer]) -> list[LinkLayer]:
+        """Return the network faults whose expiry time has not passed."""
         return [layer for layer in layers if layer.until > self._clock.wall_ns()]
 
     def _helper_lifetime_s(self, layers: Sequence[LinkLayer]) -> int:
-        """Return the seconds after which helpers exit by themselves: just after the last layer expires."""
+        """Return the seconds until the helper containers should exit: just after the last network fault expires."""
         return max((2 + (layer.until - self._clock.wall_ns()) // 10**9 for layer in layers), default=_IDLE_HELPER_LIFETIME_S)
 
 
 def _affected_members(layers: Iterable[LinkLayer]) -> set[str]:
+    """Return the members that send or receive the traffic which these network faults affect."""
     return {name for layer in layers for name in (layer.call.member, *layer.call.towards)}
 
 
 def _count_packets(
     layer: LinkLayer, parts: Sequence[tuple[InstalledRules, NftTable]], installed: Iterable[InstalledRules]
 ) -> PacketCounts:
-    """Sum the packet counters of a layer's tables and queues.
+    """Sum the packets that one network fault (``layer``) saw, dropped and delayed, from its nftables and tc counters.
 
-    Only htb counts delayed packets. netem does not count the packets that it delays, duplicates or corrupts.
+    ``parts`` pairs each table that the fault needs with the installed rules of that table's member. Only htb counts delayed
+    packets. netem does not count the packets that it delays, duplicates or corrupts.
     """
     counters = [one for rules in installed for table, one in rules.tables.items() if layer_key_of_table(table) == layer.key]
     queues = {table.queue: rules.queues[table.queue] for rules, table in parts if table.queue in rules.queues}.values()

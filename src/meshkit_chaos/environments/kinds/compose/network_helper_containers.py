@@ -26,7 +26,7 @@ _TIMEOUT_S: Final = 20
 
 
 def helper_name(member: Container) -> str:
-    """Return the name of the helper container for a member.
+    """Return the name of the helper container that injects network faults into a member's container.
 
     The name changes when the member restarts, because its new network namespace needs a new helper.
     """
@@ -93,5 +93,5 @@ class LinkHelpers:
         return matched[1]
 
     async def remove(self, *, keep: Collection[str] = ()) -> None:
-        """Remove all helper containers except ``keep`` immediately. Rules that they installed stay in place."""
+        """Immediately remove all network fault helper containers except ``keep``. Rules that they installed stay in place."""
         await asyncio.gather(*(self._engine.remove_container(name) for name in await self.listed() if name not in keep))

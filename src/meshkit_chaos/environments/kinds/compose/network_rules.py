@@ -37,19 +37,19 @@ _EGRESS_HOOK: Final = "postrouting"
 
 
 class LinkLayer(Struct, frozen=True):
-    """One active network fault: its ``Shape`` call, and its expiry time in wall-clock nanoseconds."""
+    """One active network fault: the ``Shape`` request that injected it, and its expiry in wall-clock nanoseconds."""
 
     call: Shape
     until: int
 
     @property
     def key(self) -> str:
-        """The short hash that identifies this layer in table names and undo records."""
+        """The short hash that identifies this network fault in nftables table names and undo records."""
         return layer_key(self.call.member, self.call.layer)
 
 
 def layer_key(member: str, layer: str) -> str:
-    """Return a short hash that identifies a fault layer on a member, for use in file and table names."""
+    """Return a short hash of a member's name and a fault's id (``layer``), for use in file and nftables table names."""
     return _short_hash((member, layer))
 
 
@@ -67,7 +67,7 @@ class LinkEndpoint:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class NftTable:
-    """The nftables table that implements one layer on one link.
+    """The nftables table that implements one network fault on the traffic between two members.
 
     ``rules`` apply to packets whose ``side`` (``saddr`` or ``daddr``) is one of ``addresses``.
     """
@@ -99,7 +99,10 @@ class NftTable:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class DesiredRules:
-    """The tables and queues that one member's network namespace should have. ``queues`` is keyed by tc class number."""
+    """The nftables tables and tc queues that one member's network namespace needs for the active network faults.
+
+    ``queues`` is keyed by tc class number.
+    """
 
     tables: tuple[NftTable, ...]
     queues: Mapping[int, Netem]
@@ -107,7 +110,7 @@ class DesiredRules:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class InstalledRules:
-    """This tool's tables and queues that currently exist in one member's network namespace.
+    """The nftables tables and tc queues for network faults that currently exist in one member's network namespace.
 
     ``tables`` holds each table's counters. ``queues`` holds how many packets each queue delayed and dropped.
     """
@@ -117,17 +120,20 @@ class InstalledRules:
     has_root: bool = False
 
     def has(self, table: NftTable) -> bool:
-        """Return whether the table is installed, together with its queue if it needs one."""
+        """Return whether an nftables table is installed, together with its tc queue if it needs one."""
         return table.name in self.tables and (not table.queue or table.queue in self.queues)
 
 
 def layer_key_of_table(name: str) -> str:
-    """Return the key of the layer that the named nftables table belongs to."""
+    """Extract the key of the network fault that an nftables table belongs to from the table's name."""
     return name.removeprefix(_PREFIX).partition("_")[0]
 
 
 def combine_queue_settings(*policies: LinkPolicy) -> Netem | None:
-    """Return the queue settings that implement these policies together, or None if they only drop packets."""
+    """Merge the delay, rate limit and other effects of several network faults into the settings of one tc queue.
+
+    Returns None if the faults only drop packets, which needs no queue.
+    """
     combined = structs.replace(
         settings_by_class([structs.replace(one, only="all", port="") for one in policies])["all"], loss=0.0
     )
@@ -140,7 +146,7 @@ def needs_netem(queue: Netem) -> bool:
 
 
 def build_desired_rules(member: str, layers: Sequence[LinkLayer], endpoints: Mapping[str, LinkEndpoint]) -> DesiredRules:
-    """Return the tables and queues that a member's network namespace needs for these fault layers.
+    """Return the nftables tables and tc queues that a member's network namespace needs for these network faults.
 
     ``endpoints`` contains the members that are up.
     """
@@ -166,7 +172,7 @@ def build_desired_rules(member: str, layers: Sequence[LinkLayer], endpoints: Map
 
 
 def _build_drop_tables(member: str, layer: LinkLayer, endpoints: Mapping[str, LinkEndpoint]) -> Iterator[NftTable]:
-    """Yield the nftables tables that drop a layer's packets as they arrive at a member."""
+    """Yield the nftables tables that drop the packets of one network fault (``layer``) as they arrive at a member."""
     call, policy = layer.call, layer.call.policy
     share = _MILLION if policy.cut else round(policy.loss.value * _MILLION)
     if not share or call.member not in endpoints:
@@ -209,7 +215,10 @@ def _build_burst_loss_match(policy: LinkPolicy) -> str:
 
 
 def _build_packet_matches(call: Shape, receiver: str, endpoints: Mapping[str, LinkEndpoint]) -> list[str]:
-    """Return the nftables match expressions, one per rule, for the packets of a link that a policy affects."""
+    """Return the nftables match expressions, one per rule, that select the packets which a network fault affects.
+
+    The fault may be limited to a protocol, to DNS or to a named port of the sender or the ``receiver``.
+    """
     policy = call.policy
     match policy.only:
         case "all":
@@ -225,9 +234,9 @@ def _build_packet_matches(call: Shape, receiver: str, endpoints: Mapping[str, Li
 
 
 def build_update_commands(installed: InstalledRules, desired: DesiredRules, now: int) -> list[str]:
-    """Return the helper's shell commands that turn the installed rules into the desired rules.
+    """Return the shell commands that turn a member's installed nftables and tc rules into the desired rules.
 
-    All tables change in one transaction.
+    The commands are for a helper container. All nftables tables change in one transaction.
     """
     commands = []
     if installed.queues.keys() != desired.queues.keys() or installed.has_root != bool(desired.queues):
@@ -255,7 +264,10 @@ def _build_queue_commands(number: int, queue: Netem) -> Iterator[str]:
 
 
 def parse_installed_rules(output: str) -> InstalledRules:
-    """Parse the output of the helper's ``show`` command: a line of JSON from ``nft``, then text from ``tc``."""
+    """Parse a member's installed network fault rules and counters from the output of a helper container.
+
+    The output of the helper's ``show`` command is a line of JSON from ``nft``, then text from ``tc``.
+    """
     tables: dict[str, dict[str, int]] = {}
     for entry in json.JSONDecoder().raw_decode(output, output.index('{"nftables"'))[0]["nftables"]:
         if (counter := entry.get("counter")) and re.fullmatch(f"{_PREFIX}[0-9a-f_]+", counter["table"]):

@@ -57,7 +57,7 @@ def map_members_to_services(model: ComposeModel, members: Collection[str]) -> di
 
 
 def external_names(model: ComposeModel, section: str) -> dict[str, str]:
-    """Return the Engine's name for each external network or volume, by its key in the Compose files.
+    """Return Docker's name for each external network or volume, by its key in the Compose files.
 
     ``section`` is ``networks`` or ``volumes``.
     """
@@ -69,7 +69,7 @@ def _replica_count(service: ComposeModel) -> int:
 
 
 def run_service_name(member: str, service: str) -> str:
-    """Return the name of a member's service in the run's project.
+    """Return the name of a member's service in the Compose project that is deployed for one run.
 
     The first replica keeps the original name, so that references to the service still work.
     """
@@ -77,7 +77,7 @@ def run_service_name(member: str, service: str) -> str:
 
 
 def with_named_images(model: ComposeModel) -> ComposeModel:
-    """Return a copy of the model in which every built image has a name that is the same for all runs.
+    """Return a copy of a Compose project in which every built image has a name that is the same for all runs.
 
     Compose would name the images after the project, and so leave an image behind for every run.
     """
@@ -91,7 +91,7 @@ def with_named_images(model: ComposeModel) -> ComposeModel:
 
 
 def isolate_project(model: ComposeModel, project: str, members: Mapping[str, ServiceOverrides]) -> ComposeModel:
-    """Return the model to deploy for one run, with private names and ports and one service per member.
+    """Return a copy of a Compose project for one run, with private names and ports and one service per member.
 
     The images must already exist, because nothing is built or pulled during a run.
     """

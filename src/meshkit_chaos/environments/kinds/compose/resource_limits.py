@@ -1,4 +1,7 @@
-"""CPU and memory limits on containers: applied through the Engine in layers, and measured while active."""
+"""CPU and memory limits on containers: applied through the Docker Engine, and measured while active.
+
+Each fault's limit is a layer. With several layers, the strictest applies.
+"""
 
 from __future__ import annotations
 
@@ -26,7 +29,7 @@ _MEASURE_INTERVAL_S: Final = 0.25
 
 
 class _LimitLayer(Struct, frozen=True, kw_only=True):
-    """The undo record of one limit on one member. ``before`` holds the container's original settings."""
+    """The undo record of one fault's CPU or memory limit on a container. ``before`` holds the original settings."""
 
     member: str
     name: str
@@ -36,9 +39,9 @@ class _LimitLayer(Struct, frozen=True, kw_only=True):
 
 
 class ContainerLimits:
-    """Applies, measures and removes CPU and memory limits. Every method raises EnvironmentProblem.
+    """Applies, measures and removes the CPU and memory limits that faults put on Docker containers.
 
-    A limit is part of a container's settings, so it survives a restart.
+    Every method raises EnvironmentProblem. A limit is part of a container's settings, so it survives a restart.
     """
 
     def __init__(self, containers: ProjectContainers, folder: Path) -> None:
@@ -48,7 +51,10 @@ class ContainerLimits:
         self._usage: dict[tuple[str, ConditionName], tuple[ResourceUsage, ResourceUsage]] = {}
 
     async def impose(self, member: str, layer: str, condition: Condition) -> None:
-        """Apply a CPU or memory limit to a member as a named layer, and start measuring the member's usage."""
+        """Apply a CPU or memory limit to a member's container, and start measuring the member's usage.
+
+        ``layer`` is the id of the fault injection, under which the limit can be removed again.
+        """
         container, lever = await self._containers.require(member), condition_name(condition)
         usage = await self._fetch_usage(container) if RESOURCES[lever].depends_on_usage else None
         limit = RESOURCES[lever].requested(condition, usage or ResourceUsage(at=0))
@@ -65,15 +71,19 @@ class ContainerLimits:
             self._meters[member] = asyncio.create_task(self._track_usage(member))
 
     async def lift(self, member: str, layer: str, lever: ConditionName) -> None:
-        """Remove one limit layer from a member, and apply the strictest limit that remains."""
+        """Remove one fault's CPU or memory limit from a member, and apply the strictest limit that remains.
+
+        ``layer`` is the id of the fault injection. ``lever`` is ``limit-cpu`` or ``limit-memory``.
+        """
         await self._apply_strictest(member, lever, without=layer)
         self._notes.delete(layer_key(member, layer))
         self._usage.pop((member, lever), None)  # usage under this layer proves nothing about the others
 
     def seen(self, member: str, container: Container) -> dict[str, Reading]:
-        """Return the measurements of each limit on a member's container, by layer.
+        """Return the measured effect of each CPU or memory limit on a member's container, by the id of its fault.
 
-        A limit without an undo record is listed under its value, which makes it part of the fingerprint.
+        A limit that no recorded fault explains is listed under its value, so that the comparison of the member's state before
+        and after a run includes it.
         """
         readings: dict[str, Reading] = {}
         for lever, resource in RESOURCES.items():
@@ -87,7 +97,7 @@ class ContainerLimits:
         return readings
 
     async def reapply(self, member: str) -> None:
-        """Apply the limits of a member's previous container to its new container."""
+        """Apply the active CPU and memory limits of faults to a member's container after it was recreated."""
         for lever in {layer.lever for layer in self._layers(member)}:
             await self._apply_strictest(member, lever)
 
@@ -97,10 +107,14 @@ class ContainerLimits:
         await asyncio.gather(*self._meters.values(), return_exceptions=True)
 
     def _layers(self, member: str) -> list[_LimitLayer]:
+        """Return the undo records of the CPU and memory limits that faults have put on a member."""
         return [layer for layer in self._notes.all().values() if layer.member == member]
 
     async def _apply_strictest(self, member: str, lever: ConditionName, *, without: str = "") -> None:
-        """Set a member's limit to the strictest of its own limit and its layers, ignoring the layer ``without``."""
+        """Set a container's CPU or memory limit to the strictest of its original limit and those of the active faults.
+
+        ``lever`` is ``limit-cpu`` or ``limit-memory``. ``without`` is the id of a fault to ignore, because it is being removed.
+        """
         layers, resource = [one for one in self._layers(member) if one.lever == lever], RESOURCES[lever]
         if layers and (container := await self._containers.find(member)) is not None:
             limits = [resource.limit(layers[0].before), *(one.limit for one in layers if one.name != without)]
@@ -116,9 +130,9 @@ class ContainerLimits:
         return usage
 
     async def _track_usage(self, member: str) -> None:
-        """Keep recording a member's first and latest resource usage while a limit is active.
+        """Keep recording a member's first and latest CPU and memory usage while a fault limits it.
 
-        This runs in the background, because older Engines respond only once per second.
+        This runs in the background, because older Docker Engines respond only once per second.
         """
         while self._layers(member):
             with contextlib.suppress(EnvironmentProblem):

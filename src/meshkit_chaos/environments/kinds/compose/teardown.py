@@ -20,10 +20,10 @@ _RETRY_DELAY_S: Final = 0.2
 
 
 async def remove_project(engine: DockerEngine, project: str, *, anonymous: Collection[str], quiet_s: float) -> tuple[str, ...]:
-    """Remove a project's containers, networks and volumes, and return a description of each leftover.
+    """Remove a Compose project's containers, networks and volumes, and describe each one that could not be removed.
 
-    This waits for an Engine that is restarting. ``anonymous`` lists unlabelled volumes, which remain if their container was
-    removed externally. ``quiet_s`` is how long no new resource may appear, because the Engine completes the requests of a
+    This waits for a Docker Engine that is restarting. ``anonymous`` lists unlabelled volumes, which remain if their container
+    was removed externally. ``quiet_s`` is how long no new resource may appear, because Docker completes the requests of a
     process that has since been killed.
     """
     clock = SystemClock()
@@ -43,7 +43,10 @@ async def remove_project(engine: DockerEngine, project: str, *, anonymous: Colle
 
 
 async def _remove_all_once(engine: DockerEngine, project: str, anonymous: Collection[str]) -> tuple[bool, list[str]]:
-    """Try once to remove a project's resources. Return whether any were found, and the errors for those that remain."""
+    """Try once to remove a Compose project's containers, networks and volumes.
+
+    Returns whether any were found, and an error message for each that remains. ``anonymous`` lists unlabelled volumes.
+    """
     label = f"{PROJECT_LABEL}={project}"
     listed = await engine.list_by_label("containers", f"{HELPER_LABEL}={project}") + await engine.list_by_label(
         "containers", label

@@ -15,9 +15,9 @@ T = TypeVar("T")
 
 
 class UndoRecords(Generic[T]):
-    """A directory of undo records, one JSON file each. Reading and writing raise EnvironmentProblem.
+    """A directory of the JSON records that are needed to revert faults, one file each.
 
-    Deleting a record needs no free disk space.
+    Reading and writing raise EnvironmentProblem. Deleting a record needs no free disk space.
     """
 
     def __init__(self, folder: Path, of: type[T]) -> None:

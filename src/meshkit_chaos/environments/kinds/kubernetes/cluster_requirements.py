@@ -20,7 +20,10 @@ from meshkit_chaos.slo import Check, HttpCheck, TcpCheck
 
 
 class ClusterNeed(Enum):
-    """A feature that a run can need from the cluster. The value is its name in messages."""
+    """A Kubernetes capability that a run can need, such as port-forwarding or pod eviction.
+
+    The value is the capability's name in messages.
+    """
 
     OBSERVING = "every run"
     PROXY = "querying members through the API server's proxy"
@@ -89,7 +92,7 @@ _NEED_BY_LEVER: Final = {
 
 
 def rights_for(need: ClusterNeed, mesh: KubernetesSettings) -> Iterator[AccessRight]:
-    """Yield the RBAC rights that one cluster feature requires."""
+    """Yield the RBAC rights that one Kubernetes capability, such as eviction or port-forwarding, requires."""
     namespace = mesh.helper_namespace if need in {ClusterNeed.PAUSE, ClusterNeed.METERING} else mesh.namespace
     for group, resource, verbs in _RIGHTS[need]:
         name = mesh.workload if group == "apps" else ""
@@ -105,7 +108,10 @@ def rights_for(need: ClusterNeed, mesh: KubernetesSettings) -> Iterator[AccessRi
 def find_cluster_needs(
     description: EnvironmentDescription, mesh: KubernetesSettings, scenarios: Iterable[Scenario]
 ) -> list[ClusterNeed]:
-    """Return the cluster features that the environment and these scenarios need."""
+    """Return the Kubernetes capabilities, such as eviction or port-forwarding, that these scenarios need.
+
+    The environment's own checks are included.
+    """
     found = {ClusterNeed.OBSERVING, *((ClusterNeed.DEPLOYING,) if mesh.deploy is not None else ())}
     checks = list(_environment_checks(description))
     for scenario in scenarios:
@@ -120,7 +126,7 @@ def find_cluster_needs(
 
 
 def _needs_of_faults(scenario: Scenario, mesh: KubernetesSettings) -> Iterator[ClusterNeed]:
-    """Yield the cluster features that a scenario's faults need."""
+    """Yield the Kubernetes capabilities, such as eviction or pod resizing, that a scenario's faults need."""
     for step in fault_steps(scenario.steps):
         fault = CATALOGUE[step.fault].given(step.parameters)
         yield from (_NEED_BY_LEVER[lever] for lever in fault.pulls if lever in _NEED_BY_LEVER)

@@ -67,7 +67,10 @@ class KubernetesDriver(Driver):
         return environment
 
     async def sweep(self, description: EnvironmentDescription, *, marker: str, data: str) -> tuple[str, ...]:
-        """Delete the namespace that was created for this marker, and return the error message if that fails."""
+        """Delete the Kubernetes namespace of the environment whose unique id is ``marker``.
+
+        Returns the error message if that fails.
+        """
         try:
             async with _open_cluster(resolve_settings(description)) as api:
                 await delete_namespace(api, marker)
@@ -87,14 +90,14 @@ class KubernetesDriver(Driver):
             return [f"{error.message} ({error.hint})" if error.hint else error.message]
 
     def find_plan_warnings(self, plans: Sequence[Plan]) -> list[str]:
-        """Return a warning if the plans set CPU or memory limits whose effect cannot be measured in this cluster."""
+        """Return a warning if the planned runs set CPU or memory limits whose effect cannot be measured in this cluster."""
         try:
             return asyncio.run(_find_warnings(plans))
         except (CannotRun, EnvironmentProblem):
             return []  # an unreachable cluster is reported as an unmet requirement
 
     def describe_ci_requirements(self, description: EnvironmentDescription) -> Iterator[str]:
-        """Yield a note about what a CI job needs to reach the cluster."""
+        """Yield a sentence that describes what a CI job needs to reach the Kubernetes cluster."""
         yield "the job needs a kubeconfig in KUBECONFIG and network access to the API server; --matrix can configure both"
 
     def build_permission_manifests(

@@ -64,7 +64,7 @@ _DEFAULT_HOLD: Final = Duration(300 * 10**9)
 class KubernetesEnvironment:
     """An environment whose members are the pods of a Kubernetes workload.
 
-    With ``for_one_run``, other runs may delete the deployed namespace once its Lease has expired.
+    With ``for_one_run``, other runs may delete the deployed namespace once the Kubernetes Lease that locks it has expired.
     """
 
     data_folder = ""
@@ -104,9 +104,9 @@ class KubernetesEnvironment:
         self._checker.may_run |= commands
 
     async def claim(self, plan: Plan) -> None:
-        """Take the namespace's Lease and check that the cluster can run the plan. Raises CannotRun otherwise.
+        """Lock the Kubernetes namespace by taking its Lease, and check that the cluster can run the plan.
 
-        The workload is checked last, because a crashed run may have left it scaled down.
+        Raises CannotRun otherwise. The workload is checked last, because a crashed run may have left it scaled down.
         """
         api, mesh, pods = self.scope.api, self.scope.mesh, self.scope.pods
         try:
@@ -124,7 +124,7 @@ class KubernetesEnvironment:
             raise CannotRun("; ".join(reasons))
 
     async def _clean_up_earlier_run(self) -> None:
-        """Revert the faults that an earlier holder of the Lease left, and give the members time to become ready."""
+        """Revert the faults that an earlier run left in the namespace, and give the members time to become ready."""
         await self._levers.undo_all()
         with contextlib.suppress(EnvironmentProblem):  # the steady-state check will report it
             await gather_all(self._wait_until_ready(member, self.scope.ready_within) for member in self._specs)
@@ -135,10 +135,10 @@ class KubernetesEnvironment:
             await (lease.renew() if lease.acquired else lease.take(self._levers.undo_all))
 
     async def quiesce(self) -> tuple[str, ...]:
-        """End leftover commands and take the Lease, and return a description of anything that failed.
+        """Kill the commands that a crashed runner left, take the namespace's Lease, and describe anything that failed.
 
-        With a new Lease, any object that a dead runner is still creating has no owner. Raises EnvironmentBusy if a later run
-        holds the Lease.
+        With a new Kubernetes Lease, any object that the crashed runner is still creating has no owner, so the cluster deletes
+        it. Raises EnvironmentBusy if a later run holds the Lease.
         """
         leftovers = await kill_orphaned_commands(self._folder)
         try:
@@ -207,10 +207,11 @@ class KubernetesEnvironment:
         )
 
     async def pull(self, call: LeverCall) -> None:
+        """Run one action, such as kill, pause or start, on a member's pod."""
         await self.pull_together((call,), lasting=_DEFAULT_HOLD)
 
     async def pull_together(self, calls: tuple[LeverCall, ...], *, lasting: Duration) -> None:
-        """Run several actions, in order for each member and concurrently across members.
+        """Run several actions, such as kill and start, in order for each member and concurrently across members.
 
         ``lasting`` is the planned duration of the fault. The cluster ends the fault by itself soon after that time.
         """
@@ -221,7 +222,8 @@ class KubernetesEnvironment:
                 raise EnvironmentProblem(f"environment {self._description.name} has no action {lever_name(call)}")
         if not all(isinstance(call, Start | Resume | Unshape | Lift) for call in calls):
             await self._acquire_or_renew_lease()
-        max_duration = lasting + self.scope.action_timeout * 2  # a duration starts at creation, a hold once all took effect
+        # Chaos Mesh counts from creation, a fault's hold from its effect.
+        max_duration = lasting + self.scope.action_timeout * 2
 
         async def run_member_actions(member: str) -> None:
             for call in calls:
@@ -279,6 +281,7 @@ class KubernetesEnvironment:
             return dict.fromkeys(self._specs, error)
 
     async def holders(self, role: str) -> frozenset[str]:
+        """Return the members that currently have a role, such as leader."""
         return await role_holders(role, self._description, check_member=self.check, timeout_of=self._timeout_for_check)
 
     def _timeout_for_check(self, check: Check) -> Duration:

@@ -28,7 +28,8 @@ from meshkit_chaos.scenario.kinds.kubernetes.settings import KubernetesSettings,
 def resolve_settings(description: EnvironmentDescription, marker: str = "") -> KubernetesSettings:
     """Return an environment's Kubernetes settings with their variables filled in. Raises CannotRun.
 
-    An environment that this tool deploys has a namespace only once it has a marker.
+    If this tool deploys the environment, the namespace is derived from ``marker``, the environment's unique id, and is empty
+    without one.
     """
     mesh, values = description.settings_as(KubernetesSettings), environment_values(description, {})
 

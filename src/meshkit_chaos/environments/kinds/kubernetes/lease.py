@@ -1,4 +1,4 @@
-"""The Lease of a namespace, which keeps runs apart, owns their faults, and stores undo notes for a successor.
+"""The Lease of a namespace, which keeps runs apart, owns their faults, and stores undo records for a successor.
 
 A run that finds the Lease expired takes it over, cleans up, deletes it and creates a new one. The new Lease has another uid. If
 the previous runner was only suspended, any object that it creates afterwards has no owner, and the cluster deletes it.
@@ -104,6 +104,7 @@ class NamespaceLease:
         }
 
     def _keep(self, lease: KubeObject) -> None:
+        """Remember a Kubernetes Lease that was just acquired, and start renewing it in the background."""
         self._uid = lease["metadata"]["uid"]
         self._renewing = asyncio.create_task(self._renew_forever())
 
@@ -120,17 +121,18 @@ class NamespaceLease:
         return found if same else None
 
     async def notes(self) -> dict[str, str]:
-        """Return the undo notes on this holder's Lease, for changes that deleting its owned objects does not revert.
+        """Return the undo records that this run stored as annotations on its Kubernetes Lease, by key.
 
-        Empty if the Lease has another holder.
+        They describe changes, such as scaling or resizing, that deleting the Lease's owned objects does not revert. The result
+        is empty if the Lease has another holder.
         """
         annotations = dig(await self._find_own_lease(), "metadata.annotations", {})
         return {key.removeprefix(_NOTE_PREFIX): text for key, text in annotations.items() if key.startswith(_NOTE_PREFIX)}
 
     async def renew(self, notes: Mapping[str, str] | None = None) -> None:
-        """Renew the Lease and add undo notes to it. A note with an empty text is removed.
+        """Renew the Kubernetes Lease, and store the undo records in ``notes`` on it as annotations.
 
-        Raises EnvironmentProblem if this run no longer holds the Lease.
+        A record with an empty text is removed. Raises EnvironmentProblem if this run no longer holds the Lease.
         """
         async with self._writing:
             for retries_left in reversed(range(_MAX_ATTEMPTS)):
@@ -153,7 +155,7 @@ class NamespaceLease:
                     return
 
     async def give_back(self, clean_up: CleanUp) -> None:
-        """Call ``clean_up``, then delete the Lease.
+        """Release the namespace: call ``clean_up`` to revert any faults, then delete the Kubernetes Lease.
 
         If ``clean_up`` raises, the Lease stays until it expires, and the next run retries the clean-up.
         """

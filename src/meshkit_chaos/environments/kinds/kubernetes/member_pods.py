@@ -107,7 +107,10 @@ class MemberPod:
 
 
 class WorkloadPods:
-    """The pods of one workload, by member. A Deployment's slots are saved in ``folder`` for the watchdog."""
+    """The pods of one StatefulSet or Deployment, by member name.
+
+    For a Deployment, the assignment of pods to members is saved in ``folder``, so that the watchdog process sees the same one.
+    """
 
     def __init__(self, api: KubeApi, mesh: KubernetesSettings, *, members: Sequence[str], folder: Path | None) -> None:
         self.last: dict[str, MemberPod] = {}
@@ -133,12 +136,12 @@ class WorkloadPods:
 
     @property
     def missing(self) -> str:
-        """The error message for a workload that does not exist."""
+        """The error message that reports that the StatefulSet or Deployment does not exist."""
         mesh, server = self._mesh, self._api.connection.context.cluster.server
         return f"there is no {mesh.workload_kind} {mesh.workload} in namespace {mesh.namespace} of {server}"
 
     async def read_load(self) -> dict[str, MemberPod]:
-        """Fetch the current pod of each member that has one."""
+        """Fetch the current pod of each member from the Kubernetes API. Members without a pod are left out."""
         if not self._selector and await self.fetch_workload() is None:
             if self._mesh.deploy is None:
                 raise EnvironmentProblem(self.missing)
@@ -178,7 +181,7 @@ class WorkloadPods:
         return any((one["kind"], one["name"]) == owner for one in dig(pod, "metadata.ownerReferences", ()))
 
     def _keep(self, slots: dict[str, str]) -> dict[str, str]:
-        """Remember the name of each member's pod, and write it to the slots file if it changed."""
+        """Remember which pod name belongs to each member, and save that assignment to disk if it changed."""
         if slots != self._slots and self._file is not None:
             with contextlib.suppress(OSError):  # faults are labelled by member, so a revert works without it
                 self._file.write_text(json.dumps(slots), encoding="utf-8")
@@ -187,7 +190,10 @@ class WorkloadPods:
 
 
 def assign_slots(members: Sequence[str], before: Mapping[str, str], pods: Mapping[str, MemberPod]) -> dict[str, str]:
-    """Return the pod name for each member of a Deployment. Free slots go to the oldest unassigned pods."""
+    """Assign the pods of a Deployment to members, and return the pod name for each member.
+
+    A member keeps its pod from ``before`` while that pod is alive. Members without a pod get the oldest unassigned pods.
+    """
     alive = {name: pod.raw for name, pod in pods.items() if dig(pod.raw, "status.phase") not in {"Failed", "Succeeded"}}
     kept = {member: name for member, name in before.items() if name in alive and member in members}
     new = [name for name, pod in alive.items() if name not in kept.values() and not dig(pod, "metadata.deletionTimestamp")]

@@ -75,6 +75,7 @@ class PodChecker:
         return await runner.run(argv, what=what, values=self._values(member), env=env, within=within, ledger=ledger)
 
     def _values(self, member: str) -> dict[str, str]:
+        """Return the values for a member's ``${...}`` placeholders, including the name of its current pod."""
         pod = self._pods.last.get(member)
         return {**self._specs[member].values, "member.pod": pod.name if pod is not None else member}
 

@@ -15,7 +15,10 @@ _MAX_REPORT_DELAY_NS: Final = 3 * _SECOND
 
 
 class PodStartTimes:
-    """Tracks when members restarted. Each start lies between ``earliest`` and ``latest``, in monotonic nanoseconds."""
+    """Tracks when member pods restarted after a kill or stop.
+
+    Each member's start time lies between its entries in ``earliest`` and ``latest``, in monotonic nanoseconds.
+    """
 
     def __init__(self, clock: Clock) -> None:
         self.earliest: dict[str, int] = {}

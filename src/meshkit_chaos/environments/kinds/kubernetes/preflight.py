@@ -53,7 +53,7 @@ async def find_cluster_problems(api: KubeApi, mesh: KubernetesSettings, needs: C
 
 
 async def explain_cannot_meter(api: KubeApi, mesh: KubernetesSettings) -> str:
-    """Return the reason why the helper pod that measures limits cannot run, or "" if it can.
+    """Return why the helper pod that measures the effect of CPU and memory limits cannot run, or "" if it can.
 
     A run starts without this helper, but cannot pass unless the member is OOM-killed.
     """
@@ -76,7 +76,10 @@ async def _describe_missing_rights(api: KubeApi, mesh: KubernetesSettings, needs
 
 
 async def _try_admission(api: KubeApi, label: str, path: str, trial: KubeObject) -> str:
-    """Create an object with ``dryRun``, and return the reason why the cluster rejects it, or "" if it is admitted."""
+    """Create a Kubernetes object with ``dryRun``, and return why the cluster rejects it, or "" if it is admitted.
+
+    ``label`` names the object in the message.
+    """
     try:
         await api.create(path, trial, DRY_RUN)
     except ApiRefusal as error:
@@ -119,9 +122,10 @@ async def find_running_workload_problems(
 
 
 def _build_trial_objects(mesh: KubernetesSettings, needs: Collection[ClusterNeed]) -> Iterator[tuple[str, str, KubeObject]]:
-    """Yield the description, API path and body of a harmless object for each needed fault, for a dry run.
+    """Yield a harmless Kubernetes object for each needed fault type, to test with a dry run that it would be admitted.
 
-    Webhooks and policies may reject what roles allow. These objects would affect no pod even if they were created.
+    Each item is a description, an API path and a body. Webhooks and policies may reject what roles allow. These objects would
+    affect no pod even if they were created.
     """
     metadata, harmless = (
         {"name": "meshkit-chaos-trial"},

@@ -48,10 +48,10 @@ _FAULT_VALIDATIONS: Final = {
 def build_rbac_manifests(
     mesh: KubernetesSettings, needs: Collection[ClusterNeed], *, account: tuple[str, str], more: Iterable[AccessRight] = ()
 ) -> list[KubeObject]:
-    """Return the admission policies, service account, roles and bindings that grant the needed rights.
+    """Return the admission policies, service account, roles and bindings that grant the RBAC rights which runs need.
 
-    ``account`` is the namespace and name of the service account. The policies come first, so that no right ever exists without
-    them.
+    ``account`` is the namespace and name of the service account. ``more`` holds additional rights to grant. The policies come
+    first, so that no right ever exists without them.
     """
     account_namespace, name = account
     title = f"{name}.{account_namespace}.{mesh.namespace or 'deployed'}.{mesh.workload}"
@@ -112,7 +112,10 @@ def _needed_policies(
 
 
 def _helper_pod_validations(image: str, needs: Collection[ClusterNeed]) -> dict[str, str]:
-    """Return CEL validations, by error message, that admit only the exact measuring or pausing helper pod."""
+    """Return CEL admission rules, by error message, that admit only this tool's exact helper pods.
+
+    The helper pods pause a member or read its cgroup counters.
+    """
     if ClusterNeed.METERING not in needs:
         return _pause_pod_validations(image)
     meter = _meter_pod_expression(image)

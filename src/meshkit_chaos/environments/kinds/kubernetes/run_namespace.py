@@ -27,19 +27,25 @@ _DELETE_TIMEOUT: Final = Duration(180 * 10**9)
 
 
 def namespace_for_marker(marker: str) -> str:
-    """Return the name of the namespace that is created for the environment with this marker."""
+    """Return the name of the Kubernetes namespace that is created for the environment whose unique id is ``marker``."""
     return NAMESPACE_PREFIX + marker.lower()
 
 
 async def create_namespace(api: KubeApi, marker: str, *, for_one_run: bool) -> None:
-    """Create an environment's namespace. With ``for_one_run``, later runs may delete it once it is abandoned."""
+    """Create the Kubernetes namespace for the environment whose unique id is ``marker``.
+
+    With ``for_one_run``, later runs may delete the namespace once it is abandoned.
+    """
     labels = {f"{LABEL_PREFIX}marker": marker, f"{LABEL_PREFIX}lifetime": "run" if for_one_run else "until-env-down"}
     metadata = {"name": namespace_for_marker(marker), "labels": labels, "annotations": {"chaos-mesh.org/inject": "enabled"}}
     await api.create(NAMESPACES.path(), NAMESPACES.new(metadata))
 
 
 async def delete_namespace(api: KubeApi, marker: str) -> None:
-    """Delete an environment's namespace and wait until it is gone. Raises EnvironmentProblem with what blocks it."""
+    """Delete the Kubernetes namespace of the environment whose unique id is ``marker``, and wait until it is gone.
+
+    Raises EnvironmentProblem with whatever blocks the deletion.
+    """
     name = namespace_for_marker(marker)
     last = await api.find(NAMESPACES.path(name=name))
     if last is None:

@@ -23,7 +23,7 @@ _MARK_FILE: Final = ".meshkit-chaos-marker"
 
 
 def create_data_folder(data: Path, marker: str) -> None:
-    """Create an environment's data directory with its marker file. Raises CannotRun on failure."""
+    """Create an environment's data directory, with a file that holds its unique id ``marker``. Raises CannotRun."""
     try:
         data.mkdir(mode=0o700)
         (data / _MARK_FILE).write_text(marker, encoding="ascii")
@@ -107,7 +107,11 @@ def _write_files(folder: Path, files: Mapping[str, str]) -> None:
 
 
 def remove_data_folder(data: Path, marker: str) -> tuple[str, ...]:
-    """Remove an environment's data directory, its marker file last, and return a description of each leftover."""
+    """Remove an environment's data directory, and return a description of anything that remains.
+
+    The directory is removed only if it was created for ``marker``, the environment's unique id. The file with that id is
+    removed last.
+    """
     mark = data / _MARK_FILE
     try:
         if data.is_symlink() or not _has_marker(data, marker):
@@ -126,9 +130,9 @@ def remove_data_folder(data: Path, marker: str) -> tuple[str, ...]:
 
 
 def _has_marker(data: Path, marker: str) -> bool:
-    """Return whether a data directory was created with this marker.
+    """Return whether a data directory belongs to the environment whose unique id is ``marker``.
 
-    A directory with at most an empty marker file also counts, because an interrupted creation or removal leaves that.
+    A directory with at most an empty id file also counts, because an interrupted creation or removal leaves that.
     """
     mark = data / _MARK_FILE
     text = mark.read_text(encoding="ascii", errors="replace") if mark.is_file() else ""

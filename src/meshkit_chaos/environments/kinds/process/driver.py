@@ -24,9 +24,9 @@ _KILL_TIMEOUT_S: Final = 2.0
 
 
 class ProcessDriver(Driver):
-    """The driver for members that are local processes.
+    """The driver that deploys and cleans up environments whose members are local processes.
 
-    Members are found by the marker in their process environment, so they can be killed without any saved state.
+    Members are found by a unique id (the marker) in their environment variables, so they can be killed without any saved state.
     """
 
     local = True
@@ -50,7 +50,10 @@ class ProcessDriver(Driver):
         kill_all(marker, within_s=_KILL_TIMEOUT_S)
 
     async def sweep(self, description: EnvironmentDescription, *, marker: str, data: str) -> tuple[str, ...]:
-        """Tear down a deployment without its state. The data directory is removed only if its name contains the marker."""
+        """Tear down an environment of local processes whose saved state is lost, and describe what remains.
+
+        The data directory ``data`` is removed only if its name contains ``marker``, the environment's unique id.
+        """
         if Path(data).name != f"{DATA_PREFIX}{marker}":
             return tuple(f"process {process.pid} ({process.member}) is still running" for process in find_marked(marker))
         environment = ProcessEnvironment(marker=marker, data=data, description=description)
@@ -66,7 +69,10 @@ class ProcessDriver(Driver):
             require_network_support(description.network)
 
     def find_deployment_problems(self, description: EnvironmentDescription) -> Iterator[str]:
-        """Yield why the isolated network is impossible here. Only netem is tested, as the backend that many kernels lack."""
+        """Yield the reason if this machine cannot create the members' isolated network.
+
+        Only the netem backend is tested, because many kernels lack it.
+        """
         if description.network is not None and description.network.backend == "netem":
             try:
                 self.require_deployable(description)
@@ -77,7 +83,10 @@ class ProcessDriver(Driver):
         return describe_unsupported_faults(plan)
 
     def needs_environment_client(self, description: EnvironmentDescription) -> bool:
-        """Return whether members have an isolated network, or run-issued certificates that this machine does not trust."""
+        """Return whether members can be scraped only through the environment's own HTTP client.
+
+        That is so if they have an isolated network, or certificates from the run's own CA, which this machine does not trust.
+        """
         return description.network is not None or (description.certificates is not None and description.tls is None)
 
     def build_pid_finder(self, environment: Environment) -> Callable[[], list[int]]:

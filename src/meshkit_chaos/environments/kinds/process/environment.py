@@ -80,9 +80,10 @@ from meshkit_chaos.slo import Check, CheckResult, Duration
 async def fetch_link_layers(
     lab: IsolatedNetwork | None, is_switch_running: Callable[[], bool]
 ) -> dict[str, dict[str, PacketCounts]]:
-    """Return the packet counts of each active network fault layer by member, or nothing if the switch is gone.
+    """Return the packet counts of the active network faults in the members' isolated network, by member and fault id.
 
-    Raises EnvironmentProblem if the switch is running but does not respond.
+    The result is empty if there is no such network, or its packet switch process is gone. Raises EnvironmentProblem if the
+    packet switch is running but does not respond.
     """
     if lab is None or not is_switch_running():
         return {}
@@ -257,6 +258,7 @@ class ProcessEnvironment:
         )
 
     async def pull(self, call: LeverCall) -> None:
+        """Run an action, such as kill, pause, start or a network fault, on a member that is a local process."""
         spec = self._specs.get(call.member)
         if spec is None:
             raise EnvironmentProblem(f"there is no member {call.member!r} in environment {self._description.name}")
@@ -309,7 +311,7 @@ class ProcessEnvironment:
             await self._conditions.reapply_after_start(spec, ready=True)
 
     async def _signal(self, spec: MemberSpec, signum: signal.Signals) -> None:
-        """Signal all processes of a member, lifting its throttles if they delay the effect."""
+        """Signal all processes of a member, temporarily lifting its CPU and I/O limits if they delay the effect."""
         async with self._conditions.lift_throttles_if_slow(spec, after_s=SIGNAL_GRACE_S):
             await self._processes.signal(spec.name, signum)
 
@@ -323,7 +325,7 @@ class ProcessEnvironment:
         reset_member_folder(Path(spec.folder), files, keep=log_name(spec.name), owner=owner)
 
     def _membership_client(self, *, exclude: str = "") -> MembershipClient:
-        """Return a membership client that queries the running, unpaused members other than ``exclude``."""
+        """Return a client that edits the cluster's member list through running, unpaused members except ``exclude``."""
 
         def responsive_members() -> tuple[str, ...]:
             running = self._processes.running()
@@ -334,7 +336,10 @@ class ProcessEnvironment:
         )
 
     async def _shape_links(self, call: Shape | Unshape) -> None:
-        """Apply or lift a network policy. If the switch is gone, so are its policies, and there is nothing to lift."""
+        """Apply (``Shape``) or remove (``Unshape``) a network fault in the members' isolated network.
+
+        If the packet switch process is gone, so are its faults, and there is nothing to remove.
+        """
         if self._lab is None:
             raise EnvironmentProblem(
                 f"environment {self._description.name} has no isolated network, which network faults need",
@@ -365,7 +370,7 @@ class ProcessEnvironment:
         return {name: structs.replace(state, conditions=conditions.get(name, {})) for name, state in states.items()}
 
     async def observe_each(self) -> dict[str, MemberState | EnvironmentProblem]:
-        """Return each member's state or error, without link policies or cluster membership.
+        """Return each member's state or the error in reading it, without network faults or cluster membership.
 
         A failure to read either of these does not belong to any one member.
         """
@@ -381,6 +386,7 @@ class ProcessEnvironment:
         return {name: observe_member(name) for name in (*self._long_running, *(() if self._lab is None else (SWITCH,)))}
 
     async def holders(self, role: str) -> frozenset[str]:
+        """Return the members that currently have a role, such as leader."""
         check_member = partial(self.check, closely=False)
         return await role_holders(role, self._description, check_member=check_member, timeout_of=lambda _: _ROLE_TIMEOUT)
 
@@ -392,10 +398,14 @@ class ProcessEnvironment:
         *,
         closely: bool = True,
     ) -> CheckResult:
-        """Run a check against a member. If ``verify`` is true, its certificate is verified as a real client would."""
+        """Run an HTTP, TCP or command check against a member.
+
+        If ``closely`` is true, the member's TLS certificate is verified as a real client would verify it.
+        """
         return await self._checker.run_check(member, check, timeout, values=self._specs[member].values, verify=closely)
 
     async def check_as(self, client: str, member: str, check: Check, timeout: Duration) -> CheckResult:  # noqa: ASYNC109  # as above
+        """Run a check against a member from the network location of ``client``, so that network faults affect it."""
         return await self._checker.run_check(member, check, timeout, values=self._specs[member].values, origin=client)
 
     async def run_member_command(
@@ -430,7 +440,7 @@ class ProcessEnvironment:
         self._processes.release_children()
 
     async def _spawn(self, spec: MemberSpec) -> None:
-        """Launch a member's process and apply its conditions.
+        """Launch a member's process, and apply its active faults, such as resource limits, to the new process.
 
         In an isolated network, this waits until the launcher has exec'd the member's program.
         """
@@ -452,7 +462,7 @@ class ProcessEnvironment:
         await wait_until_visible(lambda: member in self._processes.running() or self._processes.has_exited(member))
 
     async def _wait_until_ready(self, spec: MemberSpec, spent: Duration = NO_TIME) -> None:
-        """Wait until a member is ready, or merely visible if it has no readiness check.
+        """Wait until a member passes its readiness check or, if it has none, until its process can be found.
 
         ``spent`` is the part of its timeout that has already passed.
         """

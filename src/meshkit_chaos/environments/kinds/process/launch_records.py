@@ -35,12 +35,18 @@ class LaunchRecords:
         self._write_record(member, [digest, str(pid)])
 
     def add_sessions(self, member: str, running: Iterable[MarkedProcess]) -> None:
-        """Attribute these processes' sessions to a member's finished launch, since a daemon may have left the original one."""
+        """Add the Unix session ids of a member's ``running`` processes to the record of its last launch.
+
+        A daemon may have left the session that it was launched in, and must still be recognised as part of that launch.
+        """
         if known := self._read_record(member):
             self._write_record(member, [*known, *(str(stat_field(process.pid, _SESSION_FIELD)) for process in running)])
 
     def configuration_digest(self, main: MarkedProcess) -> str:
-        """Return the digest of a member's launch arguments, or of the process's own if it is not from that launch."""
+        """Return the hash of the command line that a member was launched with, to detect configuration changes.
+
+        If the ``main`` process does not come from the recorded launch, its own command line is hashed instead.
+        """
         known = self._read_record(main.member)
         return (
             known[0]
@@ -56,9 +62,9 @@ class LaunchRecords:
             return []
 
     def _write_record(self, member: str, fields: Iterable[str]) -> None:
-        """Overwrite a member's launch record, ignoring errors.
+        """Overwrite the record of a member's last launch (argument digest and session ids), ignoring errors.
 
-        Without a record, the process's own arguments are compared, which errs on the side of dirty.
+        Without a record, the process's own arguments are compared, which errs on the side of reporting the member as changed.
         """
         with contextlib.suppress(OSError):
             self._folder.mkdir(exist_ok=True, mode=0o700)

@@ -26,7 +26,7 @@ from meshkit_chaos.slo import Check, CheckResult, Duration, HttpCheck
 class MemberChecker:
     """A runner of checks and commands for the local members whose data directory is ``data``.
 
-    ``lab`` is set once the members' isolated network exists.
+    The attribute ``lab`` is set to the members' isolated network once that exists.
     """
 
     def __init__(
@@ -48,7 +48,10 @@ class MemberChecker:
         return await (HOST_LOCATION if self.lab is None else self.lab).connect(host, port)
 
     def location_of(self, member: str) -> NetworkLocation:
-        """Return the network location inside a member's namespace, behind all its links, or the host if there is none."""
+        """Return where to connect from so that network faults do not interfere: inside the member's network namespace.
+
+        Without an isolated network, this is the host.
+        """
         return HOST_LOCATION if self.lab is None else MemberLocation(self.lab, member)
 
     async def run_check(
@@ -86,7 +89,10 @@ class MemberChecker:
     async def run_member_command(
         self, spec: MemberSpec, argv: tuple[str, ...], *, what: str, within: Duration, ledger: Ledger
     ) -> CommandResult:
-        """Run an allowed command for a member from inside its network, tagged with the environment's marker."""
+        """Run an allowed user command for a member from inside its network namespace.
+
+        The process is tagged with the environment's unique id, so that teardown can find it.
+        """
         runner = CommandRunner.beside(
             self._description.path, secrets=self._secrets, may_run=self.may_run, reach=self.location_of(spec.name)
         )

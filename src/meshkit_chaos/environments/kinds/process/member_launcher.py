@@ -31,10 +31,11 @@ def marker_variables(marker: str, member: str) -> dict[str, str]:
 def spawn(
     spec: MemberSpec, *, marker: str, secrets: Secrets, binaries: Mapping[str, BinaryFacts], prefix: LaunchPrefix
 ) -> subprocess.Popen[bytes]:
-    """Start a member in its own directory and session, with its output going to its log.
+    """Start a member's process in its own directory and session, with its output going to its log.
 
-    ``prefix`` is the launcher that enters the member's network, if any. Raises EnvironmentProblem if the member cannot be
-    started, and CannotRun if its directory cannot be created.
+    The process is tagged with ``marker``, the environment's unique id. ``prefix`` is the launcher that enters the member's
+    network, if any. Raises EnvironmentProblem if the member cannot be started, and CannotRun if its directory cannot be
+    created.
     """
     folder, account = Path(spec.folder), account_to_switch_to(spec.user)
     owner = account.owner if account is not None else None

@@ -50,7 +50,10 @@ class MemberProcesses:
             self.launches.record(member, self._launch_argv(self.specs[member]), pid=child.pid)
 
     def finish_launch(self, members: Iterable[str]) -> None:
-        """Attribute the current processes of these newly started members to their launch records."""
+        """Record that the current processes of these newly started members belong to their latest launch.
+
+        A daemon may have moved to a new Unix session while it started.
+        """
         running = self.running()
         for member in members:
             self.launches.add_sessions(member, running.get(member, ()))
@@ -67,7 +70,7 @@ class MemberProcesses:
     def has_exited(self, member: str) -> bool:
         """Return whether a member has no processes left.
 
-        Our own child is polled too, because its environment and marker are unreadable just after exec.
+        Our own child process is polled too, because the environment variable that identifies it is unreadable just after exec.
         """
         spawned = self.spawned.get(member)
         return (spawned is None or spawned.poll() is not None) and member not in self.running()
@@ -116,7 +119,7 @@ class MemberProcesses:
             )
 
     def terminate_all(self) -> tuple[str, ...]:
-        """Stop the members gracefully, kill everything else with the marker, and return a description of each leftover."""
+        """Stop the members gracefully, kill all other processes of the environment, and describe anything that remains."""
         self.shared_memory.record_mapped(process.pid for process in self._list_member_processes())
         terminate_top_down(self._list_member_processes, within_s=_TEARDOWN_GRACE_S)
         left = marked_processes.kill_all(self._marker, within_s=_SIGNAL_TIMEOUT_S)
@@ -134,7 +137,7 @@ class MemberProcesses:
             child.returncode = child.returncode if child.returncode is not None else 0
 
     def _list_member_processes(self) -> list[MarkedProcess]:
-        """Return the live processes of all members, without helpers such as the network switch."""
+        """Return the live processes of all members, without helpers such as the packet switch of the isolated network."""
         return [process for name, found in self.running().items() if name in self.specs for process in found]
 
     def _find_hidden(self, names: Iterable[str]) -> tuple[MarkedProcess, ...]:

@@ -55,7 +55,7 @@ async def wait_until_ready(
 
 
 async def wait_until_visible(is_visible: Callable[[], bool]) -> None:
-    """Wait up to a second for a new process to become visible by its marker, which happens just after exec.
+    """Wait up to a second for a newly started process to be found by a scan of ``/proc``, which works just after exec.
 
     This stands in for readiness when a member has no readiness check.
     """

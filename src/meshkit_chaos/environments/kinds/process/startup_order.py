@@ -57,9 +57,10 @@ async def start_in_order(specs: Sequence[MemberSpec], steps: StartSteps, *, with
 
 
 async def _wait_before_clients(members: Sequence[MemberSpec], steps: StartSteps, head_start: Duration) -> Duration:
-    """Wait until all members are ready, one has failed, or ``head_start`` has passed.
+    """Give the members a head start: wait until all are ready, one has failed, or ``head_start`` has passed.
 
-    Returns the time that certainly counts against their timeout: ``head_start`` if it passed, and otherwise zero.
+    Client programs are started afterwards. Returns the time that certainly counts against the members' readiness timeout:
+    ``head_start`` if it passed, and otherwise zero.
     """
     waiting = [asyncio.ensure_future(steps.until_ready(member, NO_TIME)) for member in members]
     try:

@@ -23,12 +23,15 @@ _VERIFY_ERRORS: Final[dict[CertificateVariant, tuple[int, str]]] = {
 
 
 def handshake_figures(condition: OtherCertificate) -> dict[Figure, float]:
-    """Return the measurements that a real TLS handshake would give for this certificate condition."""
+    """Return the measurements that a real TLS handshake would give for a member with this certificate fault."""
     return {Figure.CERTIFICATE_SERVED: 1.0, Figure.CERTIFICATE_ERROR: float(_VERIFY_ERRORS[condition.what][0])}
 
 
 def certificate_failure(check: Check, conditions: Mapping[str, Condition]) -> CheckResult | None:
-    """Return the failed result of an HTTPS check on a member with an untrusted certificate, or None if unaffected."""
+    """Return the failed result of an HTTPS check on a simulated member whose faults include an untrusted certificate.
+
+    Returns None if the check is unaffected.
+    """
     current = _newest_certificate(conditions)
     if (
         current is None
@@ -41,7 +44,10 @@ def certificate_failure(check: Check, conditions: Mapping[str, Condition]) -> Ch
 
 
 def can_communicate(first_conditions: Mapping[str, Condition], second_conditions: Mapping[str, Condition]) -> bool:
-    """Return whether two members, given their conditions, are still connected or would trust each other's certificates."""
+    """Return whether two simulated members can still communicate, given the certificate faults that each one has.
+
+    They can if their connections stayed open, or if they would trust each other's certificates.
+    """
     first, second = _newest_certificate(first_conditions), _newest_certificate(second_conditions)
     if not any(current is not None and (current.reconnect or current.restart) for current in (first, second)):
         return True

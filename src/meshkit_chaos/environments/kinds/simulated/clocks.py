@@ -12,7 +12,10 @@ from meshkit_chaos.faults import Impose, Lift, MovedClock
 
 @dataclass(slots=True)
 class SimulatedClock:
-    """The clock of a simulated member, with the shifts applied to it by layer and when each began, in simulated ns."""
+    """The clock of a simulated member.
+
+    ``shifts`` holds each active clock fault, by id, with its start in simulated ns.
+    """
 
     shifts: dict[str, tuple[MovedClock, int]] = field(default_factory=dict)
 
@@ -21,7 +24,10 @@ class SimulatedClock:
         return now + sum(round(shift.ahead * 10**9 + shift.gains * (now - since)) for shift, since in self.shifts.values())
 
     def change(self, call: Impose | Lift, now: int) -> int:
-        """Impose or lift a clock shift, and return by how many ns the clock jumps. Repeating a layer changes nothing."""
+        """Apply (``Impose``) or revert (``Lift``) a clock fault, and return by how many ns the simulated clock jumps.
+
+        Applying the same fault again changes nothing.
+        """
         before = self.at(now)
         if isinstance(call, Lift):
             self.shifts.pop(call.layer, None)

@@ -1,4 +1,4 @@
-"""The model of a simulated cluster: which members are up, which one leads, and how each lever changes that.
+"""The model of a simulated cluster: which members are up, which one leads, and how each action changes that.
 
 Members elect a leader like a Raft group, or by a lease. The model changes only when it is given the current time.
 """
@@ -86,7 +86,7 @@ class Mesh:
     _now: int = field(default=0)
 
     def advance(self, now: int) -> None:
-        """Advance the model to ``now``, applying the elections and lease renewals that are due."""
+        """Advance the simulated cluster to the time ``now``, applying the elections and lease renewals that are due."""
         self._now = now
         available = [member for member in self.members.values() if member.available and member.ready_at <= now]
         if self._keeps_leadership(available) and not (self.sticky and self.lost_at is not None):
@@ -116,15 +116,18 @@ class Mesh:
                 self.lease.take(electable.clock.at(now))
 
     def _replacement_time(self, lost_at: int, clock_now: int) -> int:
-        """Return when a leader that was lost at ``lost_at`` is replaced.
+        """Return the simulated time at which a new leader is elected, after the old one was lost at ``lost_at``.
 
-        A lease must first expire according to a clock that currently shows ``clock_now``.
+        A leadership lease must first expire according to the candidate's clock, which currently shows ``clock_now``.
         """
         ends = self.lease.expires_at() - clock_now + self._now if self.lease is not None and self.lease.since is not None else 0
         return max(lost_at, ends) + self.election_ns
 
     def _keeps_leadership(self, available: list[SimulatedMember]) -> bool:
-        """Return whether the current leader can go on leading. A valid lease counts even while its store is unreachable."""
+        """Return whether the simulated cluster's current leader can go on leading.
+
+        A valid leadership lease counts even while the data store that holds it is unreachable.
+        """
         leader = self.members[self.leader] if self.leader is not None else None
         return (
             leader is not None
@@ -133,12 +136,15 @@ class Mesh:
         )
 
     def _holds_store_lease(self, leader: str | None) -> bool:
-        """Return whether the lease is kept in a store and is still valid by the leader's own clock."""
+        """Return whether the leadership lease is kept in an external data store and is still valid by the leader's clock."""
         shown = self.members[leader].clock.at(self._now) if leader is not None else self._now
         return self.lease is not None and bool(self.lease.terms.store) and self.lease.is_valid(shown)
 
     def may_lead(self, member: SimulatedMember, available: list[SimulatedMember]) -> bool:
-        """Return whether a member could be elected or renew its lease now: it must reach the lease store, or a majority."""
+        """Return whether a simulated member could be elected leader or renew its leadership lease now.
+
+        It must reach the data store that holds the lease or, without one, a majority of the members.
+        """
         if self.lease is None or not (store := self.lease.terms.store):
             return self._has_majority(member, available)
         return self.services[store].available and self.links.are_connected(member.name, store, self._now)
@@ -158,7 +164,7 @@ class Mesh:
         return {**self.members, **self.services}
 
     def change(self, call: LeverCall, now: int) -> None:
-        """Apply a lever call to the model at the time ``now``."""
+        """Apply an action, such as kill, pause or a network fault, to the simulated cluster at the time ``now``."""
         self.advance(now)
         if isinstance(call, Shape | Unshape):
             self.links.change(call, now)
@@ -204,7 +210,10 @@ class Mesh:
 
 
 def _let_early_ones_lead(mesh: Mesh, able: list[SimulatedMember], now: int) -> None:
-    """A member by whose clock the lease has ended takes it. Its holder learns of that when it renews it, by its own clock."""
+    """Let a simulated member whose clock runs ahead take over the leadership lease, which it sees as expired.
+
+    The previous holder still believes that it leads until its next renewal, by its own clock.
+    """
     lease, holder = mesh.lease, mesh.members[mesh.leader or ""]
     if lease is None or lease.since is None or not any(member.clock.shifts for member in able):
         return
@@ -216,7 +225,10 @@ def _let_early_ones_lead(mesh: Mesh, able: list[SimulatedMember], now: int) -> N
 
 
 def _change_condition(mesh: Mesh, member: SimulatedMember, call: Impose | Lift, now: int) -> None:
-    """Put a member under a condition, or take it back. The same layer twice is felt once."""
+    """Apply (``Impose``) or revert (``Lift``) a fault, such as a resource limit or clock shift, on a simulated member.
+
+    Applying the same fault twice has its effect only once.
+    """
     _shift_clock(member, call, now)
     if isinstance(call, Lift):
         member.conditions.pop(call.layer, None)
@@ -233,6 +245,7 @@ def _change_condition(mesh: Mesh, member: SimulatedMember, call: Impose | Lift, 
 
 
 def _apply_effect(mesh: Mesh, member: SimulatedMember, what: Effect, now: int) -> None:
+    """Apply the immediate effect of a fault to a simulated member: kill it, restart it, or make it give up leadership."""
     if what == "killed":
         member.up = False
     if what == "restarted" and member.up:
@@ -248,6 +261,9 @@ def _apply_effect(mesh: Mesh, member: SimulatedMember, what: Effect, now: int) -
 
 
 def _shift_clock(member: SimulatedMember, call: Impose | Lift, now: int) -> None:
-    """Apply a clock change. A leader's lease ends by its own clock, so the expiry moves with the change."""
+    """Apply or revert a clock fault on a simulated member.
+
+    A former leader goes by its own clock, so the time at which it stops believing that it leads moves with the change.
+    """
     by = member.clock.change(call, now)
     member.believes_until -= by if member.believes_until > now else 0

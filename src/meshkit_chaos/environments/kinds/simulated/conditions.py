@@ -33,7 +33,7 @@ _MIN_FREE_BYTES: Final = 2**20
 
 
 def simulated_readings(conditions: Mapping[str, Condition]) -> dict[str, Reading]:
-    """Return the simulated measurements of a member's conditions, by layer."""
+    """Return made-up measurements of the faults on a simulated member, such as resource limits, by fault id."""
     return {
         layer: Reading.of(condition_name(condition), simulated_figures(condition))
         for layer, condition in sorted(conditions.items())
@@ -41,7 +41,7 @@ def simulated_readings(conditions: Mapping[str, Condition]) -> dict[str, Reading
 
 
 def simulated_figures(condition: Condition) -> Mapping[Figure, float]:
-    """Return the measurements that a real condition handler would report for this condition."""
+    """Return the measurements that a real member would show under this fault, such as a CPU limit or a full disk."""
     match condition:
         case CpuLimit(share=share):
             return {
@@ -101,7 +101,7 @@ def write_delay_s(conditions: Iterable[Condition]) -> float:
 
 
 def is_fatal(condition: Condition) -> bool:
-    """Return whether a condition kills a simulated member immediately."""
+    """Return whether a fault, such as a tight memory limit or a full disk, kills a simulated member immediately."""
     match condition:
         case MemoryLimit(more=more, growth=growth):
             return not growth and more < _MIN_FREE_BYTES
@@ -112,7 +112,10 @@ def is_fatal(condition: Condition) -> bool:
 
 
 def can_write(conditions: Iterable[Condition]) -> bool:
-    """Return whether a member has enough disk space for its log, without which it cannot take part in the cluster."""
+    """Return whether a simulated member's faults leave it enough disk space for its log.
+
+    Without that space, it cannot take part in the cluster.
+    """
     return all(condition.left >= _MIN_FREE_BYTES for condition in conditions if isinstance(condition, DiskFill))
 
 
@@ -120,9 +123,9 @@ Effect = Literal["nothing", "unavailable", "restarted", "killed", "new-leader"]
 
 
 def felt(condition: Condition, levers: Mapping[str, NamedLeverDescription]) -> Effect:
-    """Return the effect that a condition has on a simulated member.
+    """Return a fault's effect on a simulated member: nothing, unavailable, restarted, killed or a new leader.
 
-    Named ``levers`` declare their own effect. A killed child process is restarted by its supervisor.
+    The user-defined actions in ``levers`` declare their own effect. A killed child process is restarted by its supervisor.
     """
     match condition:
         case ProcessHit(act="pause"):

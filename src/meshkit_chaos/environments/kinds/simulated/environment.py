@@ -54,11 +54,14 @@ _REQUEST_TIMEOUT_S: Final = 5.0
 
 
 Misbehaviour = Literal["raises", "lies", "hangs"]
-"""How a lever misbehaves: it raises, reports success without doing anything, or never returns."""
+"""How a simulated action misbehaves: it raises, reports success without doing anything, or never returns."""
 
 
 class SimulatedEnvironment:
-    """An ``Environment`` backed by a simulated ``Mesh``. ``clock`` is the clock of the virtual-time loop."""
+    """An environment whose cluster is simulated in virtual time. ``clock`` is the clock of the virtual-time loop.
+
+    ``misbehaviour`` makes actions such as kill fail, hang or do nothing, for tests.
+    """
 
     def __init__(
         self,
@@ -144,7 +147,7 @@ class SimulatedEnvironment:
             await asyncio.sleep(self.mesh.rejoin_ns / 1e9)
 
     async def observe(self) -> dict[str, MemberState]:
-        """Return the state of every simulated member and client. Clients are always up; only their links can be shaped."""
+        """Return the state of every simulated member and client. Clients are always up, and can only have network faults."""
         now = self._clock.monotonic_ns()
         clients = {
             name: MemberState(
@@ -155,7 +158,7 @@ class SimulatedEnvironment:
         return {name: self._member_state(member) for name, member in self.mesh.everyone.items()} | clients
 
     def _packet_counts(self, name: str, now: int) -> dict[str, PacketCounts]:
-        """Return the simulated packet counts of each network fault layer on a member's outgoing links."""
+        """Return the simulated packet counts of each network fault on a member's outgoing traffic, by fault id."""
         return self.mesh.links.counts(name, now, self._is_up)
 
     def _is_up(self, name: str) -> bool:

@@ -26,11 +26,14 @@ class SimulatedLease:
         self.since = now
 
     def give_back(self) -> None:
-        """Release the lease, as a graceful stop does, so that the next leader need not wait."""
+        """Release the leadership lease, as a graceful stop does, so that the next leader need not wait."""
         self.since = None
 
     def update(self, now: int, *, late: bool, can_renew: bool) -> None:
-        """Update the lease for a holder that leads at ``now``, renewing it if it can. ``late`` is passed to ``renew``."""
+        """Update the simulated leadership lease for a holder that leads at ``now``, renewing it if ``can_renew``.
+
+        ``late`` means that the holder missed its scheduled renewals, so it renews now instead of on schedule.
+        """
         if can_renew:
             self.renew(now, late=late or self.unreachable)
         self.unreachable = not can_renew
@@ -39,7 +42,7 @@ class SimulatedLease:
         return now < self.expires_at()
 
     def renew(self, now: int, *, late: bool) -> None:
-        """Apply the renewals that are due by ``now``.
+        """Apply the renewals of the simulated leadership lease that are due by ``now``.
 
         ``late`` means that the holder could not renew in between, so it renews now instead of on schedule.
         """
@@ -49,5 +52,5 @@ class SimulatedLease:
             self.since = now if late else now - (now - self.since) % self.terms.renewed.ns
 
     def expires_at(self) -> int:
-        """Return the time from which another member may lead."""
+        """Return the time at which the leadership lease expires, from which another member may lead."""
         return self.since + self.terms.lasting.ns if self.since is not None else 0

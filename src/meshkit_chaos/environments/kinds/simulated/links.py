@@ -34,12 +34,12 @@ class _Layer:
 
 @dataclass(slots=True)
 class SimulatedLinks:
-    """The network fault layers of the simulation, by sending member and layer name."""
+    """The network faults that are applied in the simulation, by sending member and fault id."""
 
     layers: dict[tuple[str, str], _Layer] = field(default_factory=dict)
 
     def change(self, call: Shape | Unshape, now: int) -> None:
-        """Add or remove a network fault layer. Adding an identical layer again only restarts its duration."""
+        """Add (``Shape``) or remove (``Unshape``) a simulated network fault. Adding it again only restarts its duration."""
         if isinstance(call, Unshape):
             self.layers.pop((call.member, call.layer), None)
             return
@@ -48,7 +48,7 @@ class SimulatedLinks:
         self.layers[call.member, call.layer] = _Layer(call, since, now + call.lasting.ns)
 
     def layer_counts(self, member: str, now: int) -> tuple[str, ...]:
-        """Return the names of the layers that are active on a member's outgoing links."""
+        """Return the ids of the simulated network faults that are active on a member's outgoing traffic."""
         return tuple(sorted(name for (sender, name), layer in self.layers.items() if sender == member and layer.is_active(now)))
 
     def are_connected(self, first: str, second: str, now: int, *, port: str = PEER_PORT) -> bool:
@@ -60,7 +60,7 @@ class SimulatedLinks:
         )
 
     def _is_cut(self, sender: str, receiver: str, port: str, now: int) -> bool:
-        """Return whether an active layer drops all packets from ``sender`` to ``receiver`` on the named port."""
+        """Return whether an active network fault drops all packets from ``sender`` to ``receiver`` on the named port."""
         return any(
             owner == sender
             and receiver in layer.call.towards
@@ -70,7 +70,10 @@ class SimulatedLinks:
         )
 
     def counts(self, member: str, now: int, is_up: Callable[[str], bool]) -> dict[str, PacketCounts]:
-        """Return the packet counts of a member's active layers, assuming steady traffic to each peer that is up."""
+        """Return the simulated packet counts of each network fault on a member's outgoing traffic, by fault id.
+
+        The counts assume steady traffic to each peer that is up.
+        """
         return {
             name: _expected_counts(
                 layer.call.policy, (now - layer.since) // _PACKET_EVERY_NS * sum(map(is_up, layer.call.towards))
@@ -87,12 +90,12 @@ def check_port_name(check: Check) -> str:
 
 
 def _drops_everything(policy: LinkPolicy, port: str) -> bool:
-    """Return whether a link policy drops all traffic on a port. All simulated traffic is TCP."""
+    """Return whether a network fault's settings drop all traffic on the named port. All simulated traffic is TCP."""
     return (policy.only in {"all", "tcp"} or policy.port == port) and (policy.cut or policy.loss.value == 1)
 
 
 def _expected_counts(policy: LinkPolicy, seen: int) -> PacketCounts:
-    """Return the packet counts that result if a link policy is applied to ``seen`` packets."""
+    """Return how many of ``seen`` packets a network fault with these settings would drop, delay, duplicate and so on."""
     dropped = seen if policy.cut else round(seen * policy.loss.value)
     passed = seen - dropped
     return PacketCounts(

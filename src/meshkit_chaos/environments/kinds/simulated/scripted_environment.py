@@ -1,7 +1,7 @@
-"""A simulated environment that behaves as the ``world`` of a scenario test specifies, for any system under test.
+"""A simulated environment that follows the script (``world``) of a scenario test, for any system under test.
 
-It starts nothing, runs no command and contacts no member: checks and roles are answered from the world. It must receive the
-run's events, because the world's time windows are relative to them.
+It starts nothing, runs no command and contacts no member: checks and roles are answered from the script. It must receive the
+run's events, because the script's time windows are relative to them.
 """
 
 from __future__ import annotations
@@ -47,7 +47,7 @@ Rows = dict[Labels, float]
 
 
 class ScriptedEnvironment(SimulatedEnvironment):
-    """A simulated environment whose members, metrics and probes behave as a scenario test's ``world`` specifies.
+    """A simulated environment whose members, metrics and probes follow the script (``world``) of a scenario test.
 
     ``probes`` are the scenario's probes. ``on_event`` must receive every journal entry of the run.
     """
@@ -92,7 +92,10 @@ class ScriptedEnvironment(SimulatedEnvironment):
                 pass
 
     def _extend_windows_by_lease(self, injected_at: int) -> None:
-        """Extend the world's lease-dependent outage windows by the lease time that remains at the first injection."""
+        """Lengthen the test's scripted outages by the time that remains on the leadership lease at the first injection.
+
+        Only outages that the script declares as dependent on the lease are changed.
+        """
         self.mesh.advance(injected_at)
         left = self.mesh.lease.expires_at() - injected_at if self.mesh.lease is not None else 0
         windows = (
@@ -104,7 +107,10 @@ class ScriptedEnvironment(SimulatedEnvironment):
         self._world = structs.replace(self._world, out_of_order=tuple(windows))
 
     def capabilities(self) -> Capabilities:
-        """Return all levers and conditions. One that cannot be simulated does nothing, and the run reports no effect."""
+        """Return capabilities that allow every kind of action and fault.
+
+        One that cannot be simulated does nothing, and the run reports no effect.
+        """
         return Capabilities(
             members=tuple(self.mesh.members), levers=FIRST_LEVERS, conditions=CONDITION_NAMES, roles=self._roles
         )
@@ -140,11 +146,14 @@ class ScriptedEnvironment(SimulatedEnvironment):
         )
 
     async def check(self, member: str, check: Check, timeout: Duration) -> CheckResult:  # noqa: ASYNC109  # part of the check
-        """Return the result that the test's world specifies for a check, without contacting or running anything."""
+        """Return the result that the test's script specifies for a check on a member, without contacting anything."""
         return await self._simulate_check(member, check, timeout, probe=None)
 
     def check_for(self, probe: Probe) -> Callable[[str, Check, Duration], Awaitable[CheckResult]]:
-        """Return a check function bound to a probe's name, because the world names probes and two may share a check."""
+        """Return a function that simulates one probe's check on a member, as the test's script specifies.
+
+        It is bound to the probe's name, because the script refers to probes by name and two probes may share a check.
+        """
         if probe.asked_from:
             return partial(self.check_as, probe.asked_from, probe=probe.name)
         return partial(self._simulate_check, probe=probe.name)
@@ -171,7 +180,7 @@ class ScriptedEnvironment(SimulatedEnvironment):
         *,
         probe: str | None,
     ) -> CheckResult:
-        """Return the result of a check on a member, from the member's state and the world's rules for ``probe``."""
+        """Simulate a check on a member, from its state and what the test's script specifies for the named ``probe``."""
         now = self._advance()
         target = self.mesh.members[member]
         if not target.up or now < target.ready_at:
@@ -200,7 +209,7 @@ class ScriptedEnvironment(SimulatedEnvironment):
         return CheckResult(True, "the check succeeds", value)
 
     def _probe_succeeds(self, name: str, series: WorldSeries, now: int) -> bool:
-        """Return whether a probe succeeds on a member according to a scripted series.
+        """Return whether a probe succeeds on the member ``name``, according to a metric series that the test scripts.
 
         The series gives the number of members on which it succeeds, leaders first. With ``by: each``, it gives each member's
         own result.
@@ -220,7 +229,7 @@ class ScriptedEnvironment(SimulatedEnvironment):
         return {name: metrics.url.replace("${member.host}", name) for name in self.mesh.members} if metrics else {}
 
     async def answer(self, name: str, path: str) -> httpx2.Response:
-        """Return a member's metrics page, whatever the path. Raises ConnectError if the member cannot be scraped."""
+        """Return a simulated member's metrics page, whatever the path. Raises ConnectError if it cannot be scraped."""
         del path
         member = self.mesh.members.get(name)
         if member is None or not member.up:
@@ -233,7 +242,7 @@ class ScriptedEnvironment(SimulatedEnvironment):
         return cached_response(200, "text/plain; version=0.0.4", self._render_metrics(name, now))
 
     def _advance(self) -> int:
-        """Advance the simulation, applying the world's member deaths that are due, and return the current time."""
+        """Advance the simulation, killing the members whose scripted crash is due, and return the current simulated time."""
         now = self._now_ns()
         for number, death in enumerate(self._world.deaths):
             since = self._marks.get(death.mark)
@@ -256,20 +265,26 @@ class ScriptedEnvironment(SimulatedEnvironment):
         return next((name for name in reversed(candidates) if name != self.mesh.leader), candidates[-1] if candidates else None)
 
     def _in_window(self, windows: Sequence[WorldWindow], now: int, name: str) -> bool:
-        """Return whether one of the world's time windows is open at ``now`` and applies to ``name``."""
+        """Return whether one of these scripted periods, such as an outage, is active at ``now`` and applies to ``name``.
+
+        ``name`` is a member, probe or metric. A period that names none applies to all.
+        """
         return bool(windows) and any(
             window.contains(now, self._marks) for window in windows if not window.names or name in window.names
         )
 
     def _is_healthy(self, now: int) -> bool:
-        """Return whether the cluster has a working leader, which selects ``good`` or ``bad`` in the world's series."""
+        """Return whether the simulated cluster has a working leader and no scripted outage.
+
+        This selects between the ``good`` and ``bad`` values of the test's scripted metrics.
+        """
         return not self._in_window(self._world.out_of_order, now, "") and self.mesh.lost_at is None and self.mesh.accepts_writes
 
     def _claims_leadership(self, name: str, now: int) -> bool:
         return name in self._current_leaders(now)
 
     def _current_leaders(self, now: int) -> tuple[str, ...]:
-        """Return the members that claim to lead: none while the cluster is unhealthy, and two in a split-brain window."""
+        """Return the members that claim to lead: none while the cluster is unhealthy, and two in a scripted split brain."""
         leader = self.mesh.leader
         if leader is None or not self._is_healthy(now):
             return ()
@@ -279,7 +294,7 @@ class ScriptedEnvironment(SimulatedEnvironment):
         return leader, second
 
     def _render_metrics(self, name: str, now: int) -> bytes:
-        """Render a member's metrics page, with the world's frozen, vanished and NaN series applied."""
+        """Render a simulated member's Prometheus metrics page, with series frozen, missing or NaN as the test scripts."""
         rows = self._metric_values(name, now)
         for number, window in enumerate(self._world.frozen):
             self._freeze_series((number, name, self.mesh.members[name].starts), window, rows, now)
@@ -292,7 +307,10 @@ class ScriptedEnvironment(SimulatedEnvironment):
         return "".join(f"{format_labels(labels)} {_format_sample_value(value)}\n" for labels, value in rows.items()).encode()
 
     def _freeze_series(self, key: tuple[int, str, int], window: WorldWindow, rows: Rows, now: int) -> None:
-        """While ``window`` is open, replace ``rows`` in place with the values that the process reported before it opened."""
+        """Simulate stale metrics: during the scripted period ``window``, reset ``rows`` to their values from before it.
+
+        ``rows`` is changed in place. ``key`` identifies the period, the member and its process.
+        """
         if not window.contains(now, self._marks):
             self._frozen[key] = dict(rows)
             return
@@ -305,7 +323,10 @@ class ScriptedEnvironment(SimulatedEnvironment):
                 rows[labels] = kept[labels]
 
     def _metric_values(self, name: str, now: int) -> Rows:
-        """Return a member's current value for each series: the world's series, and built-in ones that it does not override."""
+        """Return a simulated member's current value for each metric series.
+
+        These are the series that the test scripts, and the built-in ones that it does not override.
+        """
         scripted = {label(series.labels, "__name__") for series in self._world.series}
         rows = {
             labels: value for labels, value in self._built_in_metrics(name, now) if label(labels, "__name__") not in scripted
@@ -325,17 +346,18 @@ class ScriptedEnvironment(SimulatedEnvironment):
         yield make_labels("etcd_server_leader_changes_seen_total", {}), float(changes)
 
     def _has_window_ended(self, window: WorldWindow, now: int) -> bool:
+        """Return whether a scripted period, such as an outage, is over at the simulated time ``now``."""
         since = self._marks.get(window.mark)
         return since is not None and window.lasting is not None and now >= since + window.begin.ns + window.lasting.ns
 
     def _exported_value(self, series: WorldSeries, name: str, now: int) -> WorldValue:
-        """Return the value that a member exports for a series, or "absent" if only another member exports it."""
+        """Return the value that the member ``name`` exports for a scripted metric, or "absent" if only another does."""
         if series.exporter == "one" and name != self._exporter(now):
             return "absent"
         return self._scripted_value(series, name, now)
 
     def _scripted_value(self, series: WorldSeries, name: str, now: int) -> WorldValue:
-        """Return the value that the world specifies for a series on a member at ``now``."""
+        """Return the value that the test's script specifies for a metric series on the member ``name`` at ``now``."""
         match series.value:
             case HealthGauge(good=good, bad=bad):
                 return good if self._is_healthy(now) else bad
@@ -373,15 +395,19 @@ def simulated_description(description: EnvironmentDescription) -> EnvironmentDes
 
 
 def effective_lease(world: World, description: EnvironmentDescription) -> LeaderLease | None:
-    """Return the world's lease terms, or else the environment's unless the world specifies its own election behaviour."""
+    """Return the leadership lease settings that a scenario test simulates, or None if it uses no lease.
+
+    The test's script (``world``) takes precedence. The environment's lease applies unless the script specifies its own election
+    behaviour.
+    """
     default = description.simulated.lease if description.simulated is not None else None
     return world.lease or (default if world.election is None and world.elects else None)
 
 
 def _description_for_world(description: EnvironmentDescription, world: World) -> EnvironmentDescription:
-    """Return the simulated description with the world's rejoin time and lease.
+    """Return a simulated copy of an environment's description, with the rejoin time and lease from a test's script.
 
-    The world's election time applies only after the first election.
+    The script's election time is not included, because it applies only after the first election.
     """
     simulated = simulated_description(description)
     default = simulated.simulated or SimulatedMesh()
@@ -391,7 +417,10 @@ def _description_for_world(description: EnvironmentDescription, world: World) ->
 
 
 def _step_value(steps: SteppedGauge, now: int, since: int | None) -> WorldValue:
-    """Return the value of a step series at ``now``, where ``since`` is the injection time, or None before it."""
+    """Return the value at ``now`` of a scripted gauge that changes in steps after the fault is injected.
+
+    ``since`` is the injection time, or None before the injection.
+    """
     value = steps.good
     for after, next_value in steps.steps:
         if since is not None and now >= since + after.ns:

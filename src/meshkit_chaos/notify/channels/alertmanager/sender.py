@@ -126,7 +126,7 @@ class AlertmanagerSender(SendOnlySender):
         return Delivered(receipt=Receipt(did="resolved" if ended else "fired", reference=alerts[0]["labels"]["thread"]))
 
     def _build_alerts(self, action: NotifyAction, thread: Sequence[Delivery]) -> tuple[list[dict[str, Any]], tuple[str, ...]]:
-        """Return the request body, a list with one alert, and the message parts that were omitted to fit."""
+        """Return the Alertmanager request body (a list of one alert), and the message parts omitted to fit its limit."""
         message, dropped = fit_message(
             action.message, budget=MAX_BYTES - 2000, size=lambda one: len(json_bytes(_build_annotations(one))), limits=_LIMITS
         )
@@ -153,12 +153,12 @@ class AlertmanagerSender(SendOnlySender):
 
 
 def _resolves_alert(action: NotifyAction) -> bool:
-    """Return whether a notification ends its alert."""
+    """Return whether a notification, such as a recovery, resolves its Alertmanager alert instead of firing it."""
     return action.message.tone in _RESOLVING_TONES.get(action.occasion, ())
 
 
 def _build_labels(action: NotifyAction) -> dict[str, str]:
-    """Return the alert labels, which are the same for all notifications of a thread."""
+    """Return the Alertmanager labels for a notification. All notifications of a thread get the same labels."""
     thread = action.qualify_key(sanitise_line(action.thread, 300) or "none")
     return {"alertname": "MeshkitChaos", "kind": _KIND_BY_PREFIX.get(thread.partition(":")[0], "cause"), "thread": thread}
 

@@ -57,7 +57,7 @@ class GitHubIssues(Channel, frozen=True, kw_only=True):
 
 
 _TRUSTED_ASSOCIATIONS: Final = frozenset({"OWNER", "MEMBER", "COLLABORATOR"})
-"""The authors whose markers count. Anyone else can write any line into an issue of a public repository."""
+"""The author roles whose posts we trust. Anyone else can copy our marker into an issue of a public repository."""
 _API_VERSION: Final = "2022-11-28"
 _PER_MINUTE: Final = 40
 _PER_HOUR: Final = 250
@@ -113,7 +113,11 @@ class GitHubTracker:
         return None if issue is None else _parse_issue(issue)
 
     def find_tickets(self, key: str) -> Sequence[TrackerTicket]:
-        """Return the issues with this ticket key's label or, if there are none, recent trusted issues with its marker."""
+        """Return the GitHub issues that were opened for the recurring failure with this key.
+
+        Issues are found by the label derived from ``key``. If none has it, recent issues from trusted authors are checked for
+        the marker line that we write into each issue's body.
+        """
         labelled = list(self._list_issues({"labels": ticket_label(key), "direction": "asc"}, pages=_MAX_PAGES))
         if labelled:
             return [_parse_issue(one, key) for one in labelled]
@@ -193,8 +197,11 @@ class GitHubTracker:
         self._set_state(reference, {"state": "closed", "state_reason": "completed"})
 
     def close_duplicate(self, reference: str, *, kept: TrackerTicket) -> None:
-        """Close an issue as a duplicate, or without a reason on an older Enterprise Server that lacks this reason."""
-        del kept  # the comment already names it
+        """Close an issue as a duplicate of ``kept``.
+
+        An older GitHub Enterprise Server does not know the reason "duplicate", so there the issue is closed without a reason.
+        """
+        del kept  # the closing comment already links to the kept issue
         reply = self._send_change(
             "PATCH", self._issue_url(reference), {"state": "closed", "state_reason": "duplicate"}, allowed={422}
         )
@@ -244,7 +251,7 @@ class GitHubTracker:
     def _get_json(
         self, url: str, *, query: Mapping[str, str] | None = None, gone: frozenset[int] | set[int] = frozenset()
     ) -> Any:
-        """GET a JSON document, using the ETag cache. Return None if the response status is in ``gone``."""
+        """GET a JSON document from GitHub, using the ETag cache. Return None if the status is in ``missing_statuses``."""
         cache_key = f"{url}?{sorted((query or {}).items())}"
         etag, cached = self._cache.get(cache_key, ("", None))
         headers = {"If-None-Match": etag} if etag else {}
@@ -314,7 +321,10 @@ def _resolve_repository(settings: GitHubIssues, variables: Mapping[str, str]) ->
 
 
 def _parse_issue(issue: dict[str, Any], key: str = "") -> TrackerTicket:
-    """Convert an issue's JSON to a ticket. Raises TrackerError, with a retry, if its format is unexpected."""
+    """Convert a GitHub issue's JSON to a ticket, and note whether it belongs to the recurring failure ``key``.
+
+    Raises TrackerError, which requests a retry, if the format is unexpected.
+    """
     try:
         return _read_issue_fields(issue, key)
     except (KeyError, TypeError, ValueError, AttributeError) as error:
@@ -322,7 +332,7 @@ def _parse_issue(issue: dict[str, Any], key: str = "") -> TrackerTicket:
 
 
 def _read_issue_fields(issue: dict[str, Any], key: str) -> TrackerTicket:
-    """Convert an issue's JSON to a ticket, and check its body for the marker of the ticket ``key``."""
+    """Convert a GitHub issue's JSON to a ticket, and note whether its body marks it as our issue for the failure ``key``."""
     number, state, body = issue["number"], issue["state"], issue.get("body") or ""
     if not isinstance(number, int) or state not in {"open", "closed"} or not isinstance(body, str):
         raise ValueError("an issue must have a number, a state and a body")

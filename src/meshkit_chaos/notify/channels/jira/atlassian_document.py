@@ -22,7 +22,10 @@ Node = dict[str, Any]
 
 
 def build_document(blocks: Sequence[TextBlock]) -> tuple[Node, tuple[str, ...]]:
-    """Convert text blocks to an ADF document within Jira's size limit. Return it and the omitted parts."""
+    """Convert text blocks to the Atlassian Document Format (ADF), within Jira's size limit.
+
+    Returns the document, and descriptions of the parts that were omitted to fit.
+    """
     shown = [block for block in blocks if block.kind != "hidden"]
     kept, dropped = fit_blocks(shown, size=_block_size, budget=MAX_CHARS - _OVERHEAD_CHARS)
     content: list[Node] = []
@@ -36,24 +39,27 @@ def build_document(blocks: Sequence[TextBlock]) -> tuple[Node, tuple[str, ...]]:
 
 
 def json_length(node: Node) -> int:
-    """Return the length of an ADF node as compact JSON, in characters."""
+    """Return the length of an Atlassian Document Format node as compact JSON, in characters."""
     return len(json.dumps(node, ensure_ascii=False, separators=(",", ":")))
 
 
 def to_plain_text(node: object) -> str:
-    """Convert an ADF node to text, with one line per paragraph, heading or line of code. A string is returned as is."""
+    """Convert an Atlassian Document Format node to text, with one line per paragraph, heading or line of code.
+
+    A string is returned unchanged.
+    """
     if isinstance(node, str):
         return node
     return "".join(_iter_text(node, 0)).strip("\n")
 
 
 def _block_size(block: TextBlock) -> int:
-    """Return the number of JSON characters that a block adds to an ADF document."""
+    """Return the number of JSON characters that a text block adds to a Jira (Atlassian Document Format) document."""
     return json_length(_block_to_node(block)) + 1
 
 
 def _block_to_node(block: TextBlock) -> Node:
-    """Convert a text block to an ADF heading, bullet list, code block or paragraph."""
+    """Convert a text block to a heading, bullet list, code block or paragraph in the Atlassian Document Format."""
     match block.kind:
         case "heading":
             return {"type": "heading", "attrs": {"level": 3}, "content": _inline_nodes(block)}
@@ -70,12 +76,12 @@ def _block_to_node(block: TextBlock) -> Node:
 
 
 def _inline_nodes(block: TextBlock) -> list[Node]:
-    """Convert the spans of a block to inline ADF nodes, skipping empty ones."""
+    """Convert the inline text spans of a block to Atlassian Document Format nodes, skipping empty spans."""
     return [node for span in block.spans if (node := _span_to_node(span)) is not None]
 
 
 def _span_to_node(span: TextSpan) -> Node | None:
-    """Convert a span to an ADF text or mention node. Return None if it is empty."""
+    """Convert a piece of inline text to an Atlassian Document Format text or mention node, or None if it is empty."""
     if span.mention:
         return {"type": "mention", "attrs": {"id": span.mention, "text": f"@{escape_unprintable(span.text)}"}}
     text = escape_unprintable(span.text).replace("\n", " ")
@@ -88,7 +94,7 @@ def _span_to_node(span: TextSpan) -> Node | None:
 
 
 def _iter_text(node: object, depth: int) -> Iterator[str]:
-    """Yield the text fragments and line breaks of an ADF node, recursively."""
+    """Yield the text fragments and line breaks of an Atlassian Document Format node, recursively."""
     if not isinstance(node, dict) or depth > _MAX_DEPTH:
         return
     match node.get("type"):

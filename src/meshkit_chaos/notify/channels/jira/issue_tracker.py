@@ -131,7 +131,11 @@ class JiraTracker:
             raise TrackerError(RetryLater(why=self.exchange.describe_unexpected(reply, "the project")))
 
     def find_tickets(self, key: str) -> Sequence[TrackerTicket]:
-        """Return the work items with this ticket key's label or, if there are none, those with its marker."""
+        """Return the Jira work items that were opened for the recurring failure with this key.
+
+        Items are found by the label derived from ``key``. If none has it, descriptions are searched for the key, and the items
+        whose issue property confirms it are returned.
+        """
         project = f"project = {_quote_jql(self.settings.project)}"
         found = list(self._search(f"{project} AND labels = {_quote_jql(ticket_label(key))} ORDER BY created ASC", key))
         if found:
@@ -201,11 +205,14 @@ class JiraTracker:
 
     def close_duplicate(self, reference: str, *, kept: TrackerTicket) -> None:
         """Close a work item that duplicates ``kept``, by moving it to a "done" status."""
-        del kept  # the comment already names it
+        del kept  # the closing comment already links to the kept item
         self._move_to_category(reference, ("done",))
 
     def _move_to_category(self, reference: str, categories: Sequence[str]) -> None:
-        """Move a work item to a status of the first reachable category, but not to a won't-fix or duplicate status."""
+        """Move a Jira work item to a status in the first of the status ``categories`` that a transition can reach.
+
+        Statuses that mean "won't fix" or "duplicate" are skipped. Raises TrackerError if no transition fits.
+        """
         offered = self._require_list(self._call_or_raise("GET", f"issue/{reference}/transitions"), "transitions")
         for category in categories:
             for transition in offered:
@@ -247,7 +254,7 @@ class JiraTracker:
         return {"fields": fields, "properties": [{"key": PROPERTY_KEY, "value": {"ticket": draft.key}}]}, dropped
 
     def _search(self, jql: str, key: str) -> Iterator[TrackerTicket]:
-        """Yield the work items that match a JQL query, each checked for the marker of the ticket ``key``."""
+        """Yield the work items that match a JQL query, noting for each whether it is our ticket for the failure ``key``."""
         body: dict[str, Any] = {"jql": jql, "fields": list(_FIELDS), "properties": [PROPERTY_KEY], "maxResults": _PAGE_SIZE}
         for _ in range(_MAX_PAGES):
             response = self._request("POST", "search/jql", json=body)
@@ -263,14 +270,17 @@ class JiraTracker:
             body["nextPageToken"] = token
 
     def _parse_issue(self, issue: dict[str, Any], key: str) -> TrackerTicket:
-        """Convert a work item's JSON to a ticket. Raises TrackerError, with a retry, if its format is unexpected."""
+        """Convert a Jira work item's JSON to a ticket, and note whether it belongs to the recurring failure ``key``.
+
+        Raises TrackerError, which requests a retry, if the format is unexpected.
+        """
         try:
             return self._read_issue_fields(issue, key)
         except (KeyError, TypeError, ValueError, AttributeError) as error:
             raise TrackerError(RetryLater(why="the response contains a work item in an unexpected format")) from error
 
     def _read_issue_fields(self, issue: dict[str, Any], key: str) -> TrackerTicket:
-        """Convert a work item's JSON to a ticket, and check its property for the ticket ``key``."""
+        """Convert a Jira work item's JSON to a ticket, and note whether its issue property names the failure ``key``."""
         fields, reference = issue["fields"], str(issue["key"])
         status = fields["status"]
         is_open = status["statusCategory"]["key"] != "done"

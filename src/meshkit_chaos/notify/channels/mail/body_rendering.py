@@ -104,7 +104,7 @@ _CELL_STYLE: Final = "padding:2px 12px 2px 0;font-size:14px;line-height:1.4;vert
 
 
 def _render_facts(message: Message) -> str:
-    """Render a message's facts and trend as an HTML table."""
+    """Render a notification's facts (label and value pairs) and its trend values as an HTML table."""
     facts = [(fact.label, fact.value) for fact in message.facts]
     if message.trend is not None:
         facts.append((message.trend.label, format_trend_values(message.trend)))
@@ -124,7 +124,7 @@ def _render_section(section: Section) -> str:
 
 
 def _render_point(point: Point) -> str:
-    """Render a list item as HTML, with a coloured mark for its tone."""
+    """Render a bullet point of a notification as HTML, with a coloured symbol if it is good, bad or unsure."""
     mark = ""
     if point.tone != "neutral":
         label = f"{_MARKS[point.tone]} {_TONE_LABELS[point.tone]}"

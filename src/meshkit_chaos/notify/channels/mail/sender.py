@@ -43,7 +43,7 @@ class Email(Channel, frozen=True, kw_only=True):
     """The settings of a channel that sends email over SMTP.
 
     ``security``: implicit TLS, STARTTLS, or none (which never sends a password). The OAuth 2 fields are not nested, because
-    ``Routing.secret_variables`` finds secrets only among a channel's own fields.
+    ``Routing.variables`` finds secrets only among a channel's own fields.
     """
 
     sender: str
@@ -173,7 +173,7 @@ class MailSender(SendOnlySender):
         return outcome
 
     def _cc_addresses(self, action: NotifyAction) -> list[Address]:
-        """Return the addresses of the mentioned owners who are not already recipients."""
+        """Return the addresses to copy (Cc) on an urgent mail: the mentioned scenario owners who are not yet recipients."""
         keys = [name_key(name) for name in action.message.mention] if action.loud else []
         wanted = {one.addr_spec.casefold(): one for key in keys if (one := self.owner_addresses.get(key)) is not None}
         addressed = {one.addr_spec.casefold() for one in self.to}

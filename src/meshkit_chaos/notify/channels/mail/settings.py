@@ -44,7 +44,10 @@ class Oauth2Text(StrictModel):
     )
 
     def lint(self, *, at: Location) -> None:
-        """Report OAuth 2 settings that do not give exactly one complete way to get a token."""
+        """Report a lint error unless the OAuth 2 keys give exactly one complete way to get a token.
+
+        ``at`` is the position of the keys in the routes file.
+        """
         lint_url(self.token_url, at=at.child("token_url"))
         required = ("token_url", "client_id", "client_secret")
         if self.access_token is not None:
@@ -127,7 +130,7 @@ class EmailText(ChannelKeys):
 
 
 def lint_mail_address(text: str, *, at: Location, severity: Severity = "error") -> None:
-    """Report an invalid email address."""
+    """Report a lint problem at the file position ``at`` if ``text`` is not a valid email address."""
     try:
         parse_mail_address(text)
     except ValueError as error:

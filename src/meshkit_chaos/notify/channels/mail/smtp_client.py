@@ -232,5 +232,8 @@ def _close_connection(progress: _AttemptState) -> None:
 
 
 def _failure_outcome(why: str, *, data_started: bool) -> RetryLater | MaybeDelivered:
-    """Return ``MaybeDelivered`` if sending of the mail data had started, and otherwise ``RetryLater``."""
+    """Return the outcome of a failed SMTP attempt, depending on whether the mail may have arrived.
+
+    The outcome is ``MaybeDelivered`` if sending of the mail data had started, and otherwise ``RetryLater``.
+    """
     return MaybeDelivered(why=why) if data_started else RetryLater(why=why)

@@ -78,7 +78,7 @@ def _json_size(blocks: list[Block]) -> int:
 
 
 def _build_blocks(message: Message, mentions: Sequence[Block]) -> list[Block]:
-    """Convert a message to Slack blocks: a header, a rich-text body, and a footer with the cause key."""
+    """Convert a notification to Slack blocks: a header, a rich-text body, and a footer with the failure's key."""
     title = f"{MARKS[message.tone]} {message.title}"
     blocks: list[Block] = [{"type": "header", "text": {"type": "plain_text", "text": title, "emoji": False}}]
     body = [*_render_lead(message, mentions), *_render_facts(message)]
@@ -109,7 +109,7 @@ def _render_lead(message: Message, mentions: Sequence[Block]) -> list[Block]:
 
 
 def _render_facts(message: Message) -> list[Block]:
-    """Render a message's facts and trend as Slack rich text, one per line."""
+    """Render a notification's facts (label and value pairs) and its trend values as Slack rich text, one per line."""
     facts = [(fact.label, fact.value) for fact in message.facts]
     if message.trend is not None:
         facts.append((message.trend.label, format_trend_values(message.trend)))
@@ -128,7 +128,7 @@ def _render_section(section: Section) -> list[Block]:
 
 
 def _render_point(point: Point) -> list[Block]:
-    """Render a list item as Slack rich text, with an emoji for its tone."""
+    """Render a bullet point of a notification as Slack rich text, with an emoji if it is good, bad or unsure."""
     mark = [] if point.tone == "neutral" else [_text_element(f"{MARKS[point.tone]} ")]
     if point.url:
         return [*mark, {"type": "link", "url": point.url, "text": point.text}]

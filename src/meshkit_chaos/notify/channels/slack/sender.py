@@ -260,7 +260,10 @@ class SlackSender:
 
 
 def _build_receipt(did: str, message: dict[str, Any], channel: str) -> Receipt:
-    """Build the receipt for a Slack message. ``channel`` is the configured name, which may differ from Slack's."""
+    """Build the delivery receipt for a Slack message. ``operation`` is ``sent`` or ``edited``.
+
+    ``channel`` is the channel as configured, which may differ from the id that Slack returns.
+    """
     ts = str(message.get("ts", ""))
     return Receipt(
         did=did, reference=ts, details={"channel": str(message.get("channel") or channel), "asked": channel, "ts": ts}

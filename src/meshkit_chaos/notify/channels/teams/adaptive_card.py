@@ -87,13 +87,16 @@ def _build_envelope(message: Message, mentions: Sequence[Owner]) -> Element:
 
 
 def _render_title(message: Message) -> Element:
-    """Render a message's title as a card banner, coloured by its tone."""
+    """Render a notification's title as the banner of a Teams card, coloured for good, bad or unsure news."""
     run = _text_run(f"{_MARKS[message.tone]} {message.title}", size="Large", weight="Bolder")
     return {"type": "Container", "style": _STYLES[message.tone], "bleed": True, "items": [_rich_text_block(run)]}
 
 
 def _render_body(message: Message, mentions: Sequence[Owner]) -> list[Element]:
-    """Render a message's lead, mentions, facts, sections, command and cause key as card elements."""
+    """Render the body of a notification as Teams card elements.
+
+    The body has the first paragraph, mentions, facts, lists, the command to run and the failure's key.
+    """
     body = [_rich_text_block(_text_run(line)) for line in message.lead.split("\n") if line]
     if mentions:
         body.append({"type": "TextBlock", "text": " ".join(_mention_tag(owner) for owner in mentions), "wrap": True})
@@ -124,7 +127,7 @@ def _render_section(section: Section) -> list[Element]:
 
 
 def _render_point(point: Point) -> Element:
-    """Render a list item as a card text run, with a mark for its tone and an optional link."""
+    """Render a bullet point of a notification as Teams card text, with a good, bad or unsure symbol and optional link."""
     run = _text_run(f"{_MARKS[point.tone]} {point.text}")
     return {**run, "selectAction": {"type": "Action.OpenUrl", "url": point.url}} if point.url else run
 

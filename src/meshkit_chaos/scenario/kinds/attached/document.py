@@ -43,7 +43,10 @@ _HOST_TEMPLATE_NAMES: Final = TemplateNames(
 
 
 def _build_description(text: AttachedText, shared: EnvironmentDescription) -> EnvironmentDescription:
-    """Complete the shared environment description with the members, actions and checks of an attached system."""
+    """Complete an environment description with the members, actions and checks of an already running system.
+
+    ``shared`` holds the settings that all kinds of environment have.
+    """
     members = build_members(text, MemberDescription(name="", command=(), host=text.host or ""))
     return structs.replace(
         shared,
@@ -55,13 +58,16 @@ def _build_description(text: AttachedText, shared: EnvironmentDescription) -> En
 
 
 def _build_lever_commands(text: AttachedText) -> dict[LeverName, LeverCommand]:
-    """Return the command for each action. The file's own commands override those of the process manager."""
+    """Return the command for each action (lever), such as kill or start, in an already running system.
+
+    The environment file's own commands override the ready-made ones for its process manager.
+    """
     own = {name: _build_lever_command(found) for name, found in _defined_levers(text.levers)}
     return {**lever_commands_for(build_value(ProcessManager, text.manager)), **own} if text.manager is not None else own
 
 
 def _defined_levers(text: LeversText | None) -> Iterator[tuple[LeverName, InjectingLeverText | UndoingLeverText]]:
-    """Yield the name and settings of each action that the file defines."""
+    """Yield the name and YAML settings of each action (lever), such as kill, that the environment file defines."""
     if text is None:
         return
     for name in LIFECYCLE_LEVERS:
@@ -71,11 +77,12 @@ def _defined_levers(text: LeversText | None) -> Iterator[tuple[LeverName, Inject
 
 
 def _build_lever_command(text: InjectingLeverText | UndoingLeverText) -> LeverCommand:
+    """Convert the YAML settings of one action (lever), such as kill, to its command and the action that undoes it."""
     return LeverCommand(do=text.do, undo_with=text.undo_with if isinstance(text, InjectingLeverText) else None)
 
 
 def _build_observe_settings(text: AttachedText) -> ObserveSettings | None:
-    """Return the file's checks of member state, or else the process manager's, or None if there are neither."""
+    """Return the checks of a member's state from the environment file, or else those for its process manager, or None."""
     if text.observe is None:
         return observe_settings_for(build_value(ProcessManager, text.manager)) if text.manager is not None else None
     return ObserveSettings(
@@ -88,11 +95,12 @@ def _build_observe_settings(text: AttachedText) -> ObserveSettings | None:
 
 
 def _command_or_empty(text: AskText | None) -> tuple[str, ...]:
+    """Return the arguments of an optional command from an environment file, or an empty tuple if it is not set."""
     return text.command if text is not None else ()
 
 
 def _lint_description(text: AttachedText, description: EnvironmentDescription, at: Location) -> None:
-    """Report problems that are specific to an attached environment."""
+    """Report lint problems that are specific to the environment file of an already running (attached) system."""
     lint_members(text, description, at)
     lint_member_keys(text, description, at, unsupported=("command", "files", "user"))
     lint_ports(text, description, at, numbered=True)
@@ -131,7 +139,7 @@ def _lint_undo(text: AttachedText, at: Location) -> None:
 
 
 def _lint_hosts(text: AttachedText, description: EnvironmentDescription, at: Location) -> None:
-    """Report invalid templates in the ``host`` keys."""
+    """Report invalid ``${…}`` templates in the ``host`` keys of an environment file, common or per member."""
     known = replace(_HOST_TEMPLATE_NAMES, vars=frozenset(description.vars))
     if text.host is not None:
         lint_template(text.host, at=at.child("host"), known=known)

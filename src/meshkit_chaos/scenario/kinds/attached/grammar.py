@@ -30,18 +30,19 @@ class SightingText(CheckText):
 
     @model_validator(mode="after")
     def _validate_prints(self) -> SightingText:
-        """Reject ``prints`` on a check that is not a command."""
+        """Reject the key ``prints`` (a command's expected output) on an HTTP or TCP check."""
         if self.prints is not None and self.command is None:
             message = "'prints' applies only to 'command'"
             raise PydanticCustomError("missing_one", "{said}", {"said": message, "hint": "for `http`, use `path` and `equals`"})
         return self
 
     def to_state_check(self) -> StateCheck:
+        """Convert these YAML settings to a frozen check of whether a member is up, or paused."""
         return StateCheck(check=self.value(), prints=self.prints)
 
 
 class AskText(StrictModel):
-    """A command whose first line of output is the result."""
+    """A command that prints a fact about a member, such as the digest of its binary, as its first line of output."""
 
     command: ArgumentList = required_key("The command, as a list of arguments (no shell). May contain templates.")
 
@@ -88,7 +89,7 @@ class UndoingLeverText(StrictModel):
 
 
 class LeversText(StrictModel):
-    """The commands that act on a member of an attached system."""
+    """The commands that kill, stop, start, pause and resume a member of a system that is already running."""
 
     kill: InjectingLeverText | None = optional_key("Kill the member immediately.")
     stop: InjectingLeverText | None = optional_key("Stop the member gracefully, and wait until it has exited.")
@@ -121,12 +122,13 @@ class ManagerText(StrictModel):
 
     @model_validator(mode="after")
     def _require_one_manager(self) -> ManagerText:
+        """Reject process manager settings that do not set exactly one of ``supervisor`` and ``systemd``."""
         require_exactly_one(self, self.ONE_OF)
         return self
 
 
 class AttachedText(EnvironmentText):
-    """An environment file of `kind: attached`."""
+    """An environment file of `kind: attached`: a system that is already running, and is controlled by your commands."""
 
     host: Line | None = optional_key(
         "The host of each member, available as `${member.host}` (only `kind: attached`). May contain `${member.name}`, "

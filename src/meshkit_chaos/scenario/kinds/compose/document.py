@@ -38,7 +38,10 @@ NonMember = TypeVar("NonMember", ClientDescription, DependencyDescription)
 
 
 def _replicas_as_members(text: ComposeText) -> ComposeText:
-    """Rewrite ``{service, replicas}`` as counted members, whose names identify their service."""
+    """Return a Compose environment file with ``members: {service, replicas}`` rewritten as a count and a name template.
+
+    The members are named ``SERVICE-1``, ``SERVICE-2`` and so on, so that each name identifies its service.
+    """
     if not isinstance(text.members, ReplicatedMembers):
         return text
     members = CountedMembers(count=text.members.replicas, name=f"{text.members.service}-${{index}}")

@@ -63,6 +63,7 @@ class ComposeProjectText(StrictModel):
 
     @model_validator(mode="after")
     def _require_files_or_project(self) -> ComposeProjectText:
+        """Reject Compose settings that do not set exactly one of ``files`` (to deploy) and ``project`` (already running)."""
         if (self.files is None) == (self.project is None):
             message = f"expected one of files and project, got {'both' if self.files else 'neither'}"
             raise PydanticCustomError("missing_one", "{said}", {"said": message, "hint": "write {files: [compose.yaml]}"})
@@ -79,7 +80,7 @@ class ReplicatedMembers(StrictModel):
 
 
 def _members_union_tag(value: Any) -> str | None:
-    """Return the union tag for a ``members`` value (replicas, a count or a list), or None if it is none of these."""
+    """Return the pydantic union tag for a YAML ``members`` value (replicas, a count or a list), or else None."""
     if isinstance(value, dict):
         return TAG_PREFIX + ("counted" if "count" in value else "replicated")
     return TAG_PREFIX + "listed" if isinstance(value, list) else None

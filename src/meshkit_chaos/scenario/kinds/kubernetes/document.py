@@ -110,7 +110,7 @@ def _lint_settings(text: KubernetesText, description: EnvironmentDescription, at
 
 
 def _lint_pod_templates(description: EnvironmentDescription, at: Location) -> None:
-    """Report pod templates, such as ``${member.pod}``, in values that are expanded before any pod is known."""
+    """Report ``${member.pod}`` and ``${member.namespace}`` in environment settings that are expanded before pods are known."""
     texts = [(description.metrics.url, at.child("metrics", "url"))] if description.metrics else []
     texts += [(text, at.child("env", name)) for name, text in description.env.items()]
     texts += [(joined.item, at.child("joined", name, "item")) for name, joined in description.joined.items()]

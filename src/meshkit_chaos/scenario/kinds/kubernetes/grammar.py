@@ -42,6 +42,7 @@ class WorkloadText(StrictModel):
 
     @model_validator(mode="after")
     def _require_one_workload(self) -> WorkloadText:
+        """Reject a workload that does not set exactly one of ``statefulset`` and ``deployment``."""
         require_exactly_one(self, self.ONE_OF)
         return self
 

@@ -50,11 +50,14 @@ class KubernetesSettings(Struct, frozen=True, kw_only=True):
 
     @property
     def helper_namespace(self) -> str:
-        """The namespace in which the pause helper pod runs."""
+        """The Kubernetes namespace of the helper pod that freezes members for the ``pause`` fault."""
         return (self.pause_helper.namespace if self.pause_helper is not None else "") or self.namespace
 
     def with_reach_resolved(self, *, inside: bool) -> KubernetesSettings:
-        """Return the settings with ``reach: auto`` resolved for a runner inside or outside the cluster."""
+        """Return the settings with the connection method ``reach: auto`` replaced by a concrete one.
+
+        It is ``direct`` (pod IP addresses) if the tool runs ``inside`` the cluster, and ``proxy`` (the API server) otherwise.
+        """
         return structs.replace(self, reach="direct" if inside else "proxy") if self.reach == "auto" else self
 
 

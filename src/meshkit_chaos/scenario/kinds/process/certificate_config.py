@@ -19,7 +19,10 @@ _MIN_LIFETIME: Final = Duration(60 * 10**9)
 
 
 def build_certificate_settings(text: CertificatesText | None, ports: tuple[str, ...]) -> CertificateSettings | None:
-    """Build the certificate settings. If ``ports`` (the members' port names) has one entry, it is the default."""
+    """Build the settings for the TLS certificates that a run issues to members, or None if the file has none.
+
+    If ``ports`` (the members' port names) has one entry, it is the default TLS port.
+    """
     if text is None:
         return None
     own = text.files
@@ -30,7 +33,10 @@ def build_certificate_settings(text: CertificatesText | None, ports: tuple[str, 
 
 
 def lint_certificates(description: EnvironmentDescription, at: Location) -> None:
-    """Report an unknown TLS port, a too short lifetime, unsafe file paths, and a private key listed as a log."""
+    """Lint the ``certificates`` settings of an environment file.
+
+    Reports an unknown TLS port, too short a lifetime, unsafe file paths, and a private key that is listed as a log file.
+    """
     certificates = description.certificates
     if certificates is None:
         return

@@ -15,11 +15,15 @@ from meshkit_chaos.scenario.templates import MEMBER_TEMPLATES
 
 
 def build_clients(texts: list[ClientText] | None, *, default_user: str) -> tuple[ClientDescription, ...]:
-    """Build the description of each client. ``default_user`` applies to clients that set no ``user``."""
+    """Build the description of each client program, such as a load generator, in an environment file.
+
+    ``default_user`` is the OS user for clients that set no ``user``.
+    """
     return tuple(_build_client(text, default_user) for text in texts or ())
 
 
 def _build_client(text: ClientText, default_user: str) -> ClientDescription:
+    """Build the description of one client program from its YAML settings. ``default_user`` is the fallback OS user."""
     return build_value(
         ClientDescription,
         text,
@@ -32,7 +36,7 @@ def _build_client(text: ClientText, default_user: str) -> ClientDescription:
 
 
 def lint_clients(text: ProcessText, description: EnvironmentDescription, at: Location) -> None:
-    """Report clients with duplicate names, numbered ports or invalid settings."""
+    """Report client programs in an environment file with duplicate names, fixed port numbers or invalid settings."""
     names = {member.name for member in description.members}
     for number, client in enumerate(text.clients or ()):
         place = at.child("clients", number)

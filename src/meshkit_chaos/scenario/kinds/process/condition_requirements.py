@@ -12,7 +12,10 @@ from meshkit_chaos.scenario.environment import EnvironmentDescription
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ConditionRequirement:
-    """What an environment file needs to support a condition: a test for it, and the YAML that enables it."""
+    """The setting that an environment file needs before faults can apply one condition, such as a full disk.
+
+    ``is_met`` tests an environment for the setting, and ``write`` is the YAML to suggest if it is missing.
+    """
 
     is_met: Callable[[EnvironmentDescription], bool] = lambda _: True
     write: str = ""
@@ -35,10 +38,16 @@ _REQUIREMENTS: Final[dict[ConditionName, ConditionRequirement]] = {
 
 
 def available_conditions(description: EnvironmentDescription) -> tuple[ConditionName, ...]:
-    """Return the conditions, such as ``fill-disk``, that a process environment's settings allow."""
+    """Return the resource limits and other conditions, such as ``fill-disk``, that faults can apply to local processes.
+
+    Some need a setting in the environment file, such as a separate disk for each member.
+    """
     return tuple(name for name, requirement in _REQUIREMENTS.items() if requirement.is_met(description))
 
 
 def required_setting(name: ConditionName) -> str:
-    """Return the YAML setting that enables a condition for local processes, or an empty string if none is needed."""
+    """Return the YAML that an environment file needs before faults can apply a condition, such as ``fill-disk``.
+
+    This is for local processes. The result is empty if the condition needs no setting.
+    """
     return _REQUIREMENTS[name].write if name in _REQUIREMENTS else "another `kind` of environment"

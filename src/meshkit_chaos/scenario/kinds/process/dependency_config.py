@@ -17,17 +17,21 @@ from meshkit_chaos.scenario.templates import MEMBER_TEMPLATES
 
 
 def build_dependencies(texts: list[DependencyText] | None, *, default_user: str) -> tuple[DependencyDescription, ...]:
-    """Build the description of each dependency. ``default_user`` applies to dependencies that set no ``user``."""
+    """Build the description of each backing service (dependency), such as a data store, in an environment file.
+
+    ``default_user`` is the OS user for dependencies that set no ``user``.
+    """
     return tuple(_build_dependency(text, default_user) for text in texts or ())
 
 
 def _build_dependency(text: DependencyText, default_user: str) -> DependencyDescription:
+    """Build the description of one backing service from its YAML settings. ``default_user`` is the fallback OS user."""
     ports, ready = tuple(text.ports or ()), text.ready.ready() if text.ready else None
     return build_value(DependencyDescription, text, name=text.name, ports=ports, ready=ready, user=text.user or default_user)
 
 
 def lint_dependencies(text: ProcessText, description: EnvironmentDescription, at: Location) -> None:
-    """Report dependencies with duplicate names, numbered ports or invalid settings."""
+    """Report backing services in an environment file with duplicate names, fixed port numbers or invalid settings."""
     names = {program.name for program in description.all_programs if not isinstance(program, DependencyDescription)}
     for number, dependency in enumerate(text.dependencies or ()):
         place = at.child("dependencies", number)

@@ -37,7 +37,10 @@ from meshkit_chaos.scenario.templates import TemplateNames
 
 
 def lint_users(text: ProcessText, at: Location, description: EnvironmentDescription) -> None:
-    """Report ``user`` values with templates other than variables. Whether the user exists is not checked here."""
+    """Report ``user`` keys of an environment file that contain a template other than ``${var.…}``.
+
+    Whether the OS user exists is not checked here.
+    """
     empty = frozenset[str]()
     known = TemplateNames(ports=empty, vars=frozenset(description.vars), joined=empty, secrets=empty, member=())
     members = text.members if isinstance(text.members, list) else []
@@ -51,7 +54,10 @@ def lint_users(text: ProcessText, at: Location, description: EnvironmentDescript
 
 
 def build_programs(text: ProcessText, shared: EnvironmentDescription) -> EnvironmentDescription:
-    """Add the members, clients and dependencies to a description, without network, clock and disk settings."""
+    """Return the environment description ``shared`` with the members, clients and dependencies of the file added.
+
+    Network, clock and disk settings are left out.
+    """
     user = text.user or ""
     members = build_members(
         text, MemberDescription(name="", command=text.command or (), files=dict(text.files or {}), user=user)
@@ -76,6 +82,7 @@ def _build_description(text: ProcessText, shared: EnvironmentDescription) -> Env
 
 
 def _build_network_settings(text: ProcessText) -> NetworkSettings | None:
+    """Build the settings of the members' isolated network, or return None if the environment file sets no ``network``."""
     if text.network is None:
         return None
     return NetworkSettings() if isinstance(text.network, str) else build_value(NetworkSettings, text.network)
@@ -127,7 +134,10 @@ def _lint_missing_commands(text: ProcessText, description: EnvironmentDescriptio
 
 
 def _lint_network(description: EnvironmentDescription, at: Location) -> None:
-    """Report names, metrics settings and addresses that cannot work in an isolated network."""
+    """Report environment settings that cannot work when each member has its own network namespace.
+
+    These are a reserved program name, an external metrics server, and loopback addresses of other programs.
+    """
     if description.network is None:
         return
     if SWITCH in {program.name for program in description.all_programs}:

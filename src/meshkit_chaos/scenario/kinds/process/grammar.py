@@ -72,7 +72,7 @@ class NetworkText(StrictModel):
 
 
 def _network_union_tag(value: Any) -> str | None:
-    """Return the union tag for a ``network`` value (a word or a mapping), or None if it is neither."""
+    """Return the pydantic union tag for a YAML ``network`` value (a word or a mapping), or None if it is neither."""
     return TAG_PREFIX + ("settings" if isinstance(value, dict) else "word") if isinstance(value, dict | str) else None
 
 
@@ -85,7 +85,7 @@ AnyNetwork = Annotated[
 
 
 class ProcessText(EnvironmentText):
-    """An environment file of `kind: process`."""
+    """An environment file of `kind: process`, whose members are processes on this machine."""
 
     command: ArgumentList | None = optional_key(
         "The command that starts a member, as a list of arguments (no shell). May contain templates."

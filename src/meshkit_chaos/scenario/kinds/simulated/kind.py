@@ -14,24 +14,31 @@ from meshkit_chaos.slo import Duration
 
 
 class SimulatedKind(EnvironmentKind):
-    """The kind for simulated systems. It supports every action, so that any scenario can be tried on it."""
+    """The capabilities of a simulated environment. It supports every action, so that any scenario can be tried on it."""
 
     virtual = True
 
     def supported_levers(self, description: EnvironmentDescription) -> tuple[LeverName, ...]:
+        """Return all process, network and membership actions (levers), because the simulation supports each of them."""
         return (*LIFECYCLE_LEVERS, *LINK_LEVERS, *MEMBERSHIP_LEVERS)
 
     def supported_conditions(self, description: EnvironmentDescription) -> tuple[ConditionName, ...]:
+        """Return all resource limits and other conditions that faults can apply, because the simulation supports each."""
         return CONDITION_NAMES
 
     def can_detect_restart(self, description: EnvironmentDescription) -> bool:
+        """Return True, because the simulation knows when a member was restarted."""
         return True
 
     def supports_drain(self, description: EnvironmentDescription) -> bool:
+        """Return True, because faults may always drain a simulated member before they stop it."""
         return True
 
     def find_rejections(self, scenario: Scenario, description: EnvironmentDescription) -> Iterator[PlanRejection]:
-        """Reject an external metrics server, which cannot scrape a simulated environment."""
+        """Yield a reason why the scenario cannot run if the simulated environment reads metrics from an external server.
+
+        Such a server cannot scrape a simulation.
+        """
         external = description.metrics.external if description.metrics is not None else None
         if external is not None and external.sample_lag > Duration(0):
             reason = "an external server cannot scrape a simulated environment, so it needs `url` under `metrics`"

@@ -23,7 +23,7 @@ T = TypeVar("T")
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ActionContext:
-    """The API client, pods, Lease and timeouts that all actions on one environment's pods share.
+    """The Kubernetes API client, pods, Lease and timeouts that all fault actions on one environment's pods share.
 
     ``action_timeout`` limits how long the cluster may take to carry out an action. ``stop_within`` and ``ready_within`` limit
     how long a member may take to exit and to become ready.
@@ -43,9 +43,10 @@ class ActionContext:
         return self.mesh.namespace
 
     def metadata(self, prefix: str, member: str, **notes: str) -> KubeObject:
-        """Return the metadata for a new fault object: a random name, labels, annotations and the Lease as its owner.
+        """Return the Kubernetes metadata for a new object that injects a fault into a member.
 
-        The name is short, because Chaos Mesh builds annotation keys from it.
+        It has a random name that starts with ``prefix``, labels, annotations, and the run's Lease as its owner. The name is
+        short, because Chaos Mesh builds annotation keys from it.
         """
         labels = {"namespace": self.namespace, "marker": self.marker, "member": member}
         return {
@@ -56,7 +57,7 @@ class ActionContext:
         }
 
     def helper_metadata(self, prefix: str, member: str, **notes: str) -> KubeObject:
-        """Return the metadata for a new helper pod.
+        """Return the Kubernetes metadata for a new helper pod, which pauses or measures a member.
 
         A helper in another namespace has no owner, because the cluster would treat that owner as gone.
         """

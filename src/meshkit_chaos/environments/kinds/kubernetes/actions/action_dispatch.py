@@ -33,7 +33,7 @@ from meshkit_chaos.slo import Duration
 
 
 class PodLevers:
-    """Runs, observes and reverts all actions on member pods.
+    """Runs, observes and reverts all fault actions on member pods: kill, stop, pause, network faults and limits.
 
     Only measurements are kept in memory. The active faults are always read from the cluster.
     """
@@ -44,7 +44,7 @@ class PodLevers:
         self._links, self._limits = PodLinks(scope), PodLimits(scope)
 
     async def pull(self, call: LeverCall, *, max_duration: Duration, restarts: bool) -> None:
-        """Run one action on a member's pod.
+        """Run one fault action, such as kill, pause or a network fault, or its revert, on a member's pod.
 
         The cluster ends the fault by itself after ``max_duration``. With ``restarts``, a killed or stopped member restarts
         immediately.
@@ -91,7 +91,10 @@ class PodLevers:
         await self._limits.close()
 
     async def undo_all(self) -> None:
-        """Revert the faults of every run in the namespace. Only the holder of the Lease may call this."""
+        """Revert the faults of every run in the Kubernetes namespace.
+
+        Only the holder of the namespace's Lease, which locks it for one run, may call this.
+        """
         try:
             await gather_all((self._pausing.resume(), self._ending.release(), self._limits.lift()))
         finally:

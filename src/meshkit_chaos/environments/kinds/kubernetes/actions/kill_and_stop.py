@@ -24,7 +24,7 @@ from meshkit_chaos.slo import Duration
 
 _SIGKILL_EXIT_CODE: Final = 137
 _REPLICAS_NOTE: Final = "replicas"
-"""The key of the Lease's undo note for a StatefulSet that was scaled down by one. The note reads ``name=3``."""
+"""The key of the undo record, on the Lease, for a StatefulSet that was scaled down by one. It reads ``name=3``."""
 
 
 class PodStopper:
@@ -52,7 +52,10 @@ class PodStopper:
             )
 
     async def stop(self, member: str, *, max_duration: Duration | None) -> None:
-        """Stop a member gracefully as ``stop_by`` specifies, and keep it down for up to ``max_duration``, if given."""
+        """Stop a member's pod gracefully, and keep it down for up to ``max_duration``, if given.
+
+        The setting ``stop_by`` selects deletion, eviction or scaling.
+        """
         scope = self._scope
         pod = (await scope.pods.read_load()).get(member)
         if pod is None or not pod.running:
@@ -104,7 +107,10 @@ class PodStopper:
             await self._scope.pods.until(member, has_exited)
 
     async def _scale_down(self, member: str) -> None:
-        """Stop the last member by scaling the StatefulSet down by one, after noting the original size in the Lease."""
+        """Stop the last member by scaling its StatefulSet down by one.
+
+        The original size is first saved on the run's Kubernetes Lease, so that it can be restored.
+        """
         scope, members = self._scope, self._scope.pods.members
         scale = await scope.api.get(f"{scope.pods.path}/scale")
         if member != members[-1] or dig(scale, "spec.replicas") != len(members):
@@ -115,7 +121,10 @@ class PodStopper:
         await scope.api.patch(f"{scope.pods.path}/scale", {"spec": {"replicas": len(members) - 1}})
 
     async def _restore_replicas(self) -> None:
-        """Scale the StatefulSet back to the size noted in the Lease, unless its size was changed externally since."""
+        """Scale the StatefulSet back to the original size that was saved on the run's Kubernetes Lease.
+
+        Nothing is scaled if the size was changed externally since.
+        """
         scope = self._scope
         name, _, replicas = (await scope.lease.notes()).get(_REPLICAS_NOTE, "").partition("=")
         if replicas.isdecimal():

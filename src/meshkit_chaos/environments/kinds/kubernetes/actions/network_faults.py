@@ -1,4 +1,4 @@
-"""Network faults between pods, with one NetworkChaos for each layer of each sender.
+"""Network faults between pods, with one NetworkChaos for each fault injection (layer) on each sending member.
 
 The status of a NetworkChaos is unreliable: it still reports ``AllInjected`` after the pod was replaced and the fault is gone.
 The evidence is instead the current pod's ``podnetworkchaos``, with the receivers' current addresses. Chaos Mesh does not count
@@ -29,7 +29,7 @@ _INT32_MAX: Final = 2**31 - 1
 
 
 def to_network_chaos_action(policy: LinkPolicy) -> KubeObject:
-    """Convert a link policy to the action fields of a NetworkChaos spec."""
+    """Convert a network fault's settings (partition, bandwidth, delay, loss) to the fields of a NetworkChaos spec."""
     if policy.cut:
         return {"action": "partition"}
     if policy.rate:
@@ -67,10 +67,10 @@ class PodLinks:
         self._chaos = ChaosObjects(scope, NETWORK_CHAOS)
 
     async def shape(self, call: Shape, *, max_duration: Duration) -> None:
-        """Inject a network fault on the links from one member, replacing any earlier fault of the same layer.
+        """Inject a network fault on the traffic that one member's pod sends, replacing any earlier fault with the same id.
 
-        A NetworkChaos spec cannot be changed. The old object is removed first, because two at once would be a stronger fault
-        than requested.
+        A Chaos Mesh NetworkChaos spec cannot be changed. The old object is removed first, because two at once would be a
+        stronger fault than requested.
         """
         if reason := chaos_mesh_limitation(call.policy):
             raise EnvironmentProblem(reason)
@@ -90,12 +90,15 @@ class PodLinks:
         await self._chaos.inject(scope.metadata("link", call.member, **notes), spec)
 
     async def unshape(self, member: str = "", layer: str = "") -> None:
-        """Remove one network fault layer from one member. An empty argument selects all members or all layers."""
+        """Remove the network fault with the id ``layer`` from a member's pod.
+
+        An empty argument selects all members or all network faults.
+        """
         faults = await self._chaos.list_faults(member)
         await gather_all(self._chaos.remove(fault) for fault in faults if layer in {"", read_metadata(fault, "layer")})
 
     async def layers(self, pods: Mapping[str, MemberPod]) -> dict[str, tuple[str, ...]]:
-        """Return the names of the network fault layers on each member, read from the cluster."""
+        """Return the ids of the network faults that are in effect on each member's pod, read from the cluster."""
         faults, applied = await gather_all(
             (self._chaos.list_faults(), self._scope.api.items(POD_NETWORKS.path(self._scope.namespace)))
         )
@@ -105,9 +108,10 @@ class PodLinks:
 def find_active_layers(
     member: str, pods: Mapping[str, MemberPod], *, faults: Sequence[KubeObject], applied: Sequence[KubeObject]
 ) -> tuple[str, ...]:
-    """Return the names of the network fault layers that are in effect on a member's pod.
+    """Return the ids of the Chaos Mesh network faults that are in effect on a member's pod.
 
-    The result also names inactive faults and rules that none of our faults explains, because neither is a clean state.
+    ``faults`` holds the NetworkChaos objects, and ``applied`` the PodNetworkChaos objects with each pod's actual rules. The
+    result also names inactive faults and rules that none of our faults explains, because neither is a clean state.
     """
     uid = pods[member].uid if member in pods else ""
     network = next(

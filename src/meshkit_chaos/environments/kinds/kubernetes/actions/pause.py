@@ -50,7 +50,10 @@ def build_pause_pod(metadata: KubeObject, *, image: str, node: str, container_id
 def build_node_pod(
     metadata: KubeObject, container: KubeObject, *, node: str, user: int, capability: str = "", **more: object
 ) -> KubeObject:
-    """Return the manifest of a small pod on the given node, with at most one capability. ``more`` adds spec fields."""
+    """Return the manifest of a small helper pod on the given node, with at most one Linux capability.
+
+    Extra keyword arguments are added to the pod's spec.
+    """
     confined = {
         "resources": {"requests": {"cpu": "10m", "memory": "16Mi"}, "limits": {"cpu": "500m", "memory": "64Mi"}},
         "securityContext": {
@@ -78,7 +81,7 @@ def _terminated_state(helper: KubeObject) -> KubeObject:
 
 
 def _left_frozen(helper: KubeObject) -> bool:
-    """Return whether a helper pod exited without resuming its target, because it was killed or failed."""
+    """Return whether a helper pod that paused a container exited without resuming it, because it was killed or failed."""
     ended = _terminated_state(helper)
     return bool(ended.get("startedAt")) and (ended["exitCode"] > 128 or FROZEN in ended.get("message", ""))
 
@@ -130,7 +133,7 @@ class PodPauser:
         return frozenset(member for member, pod in pods.items() if pod.running and pod.container_id in frozen)
 
     async def _is_freezing(self, helper: KubeObject) -> bool:
-        """Return whether a helper pod is running and reports that its target is frozen."""
+        """Return whether a pause helper pod is running and reports that its target container is frozen."""
         return MemberPod(helper, _CONTAINER).running and (await self._read_log(helper))[-1:] == [FROZEN]
 
     async def _read_log(self, helper: KubeObject) -> list[str]:

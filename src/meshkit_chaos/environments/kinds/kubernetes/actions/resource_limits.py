@@ -1,6 +1,6 @@
 """Lowers a member's CPU or memory limit by resizing its pod in place.
 
-A resize has no duration and no owner, so the container's original resources are first noted in the Lease. The limit in effect
+A resize has no duration and no owner, so the container's original resources are first saved on the Lease. The limit in effect
 is the one that the kubelet reports, not the one that was requested. Its impact is measured from the container's cgroup
 counters, or from an OOM kill.
 """
@@ -43,7 +43,10 @@ def parse_quantity(quantity: str) -> Decimal:
 
 
 class _ResizeNote(Struct, frozen=True, kw_only=True):
-    """The undo note of a resized pod. ``layers`` maps each layer to its resource and limit."""
+    """The undo record of a pod whose CPU or memory limit was lowered by faults.
+
+    ``before`` holds the original resources. ``layers`` maps each fault's id to its resource and limit.
+    """
 
     member: str
     pod: str
@@ -80,7 +83,7 @@ def explain_cannot_limit(container: KubeObject, resource: str) -> str:
 
 
 class PodLimits:
-    """Applies, measures and removes CPU and memory limits on pods. With several layers, the strictest applies."""
+    """Applies, measures and removes the CPU and memory limits of faults on pods. Of several, the strictest applies."""
 
     def __init__(self, scope: ActionContext) -> None:
         self._scope = scope
@@ -89,7 +92,10 @@ class PodLimits:
         self._earlier_kills: dict[str, set[str]] = {}
 
     async def impose(self, member: str, condition: CpuLimit | MemoryLimit, layer: str) -> None:
-        """Lower a member's CPU or memory limit as a named layer, and start measuring the effect."""
+        """Lower the CPU or memory limit of a member's pod, and start measuring the effect.
+
+        ``layer`` is the id of the fault injection, under which the limit can be removed again.
+        """
         async with self._locks[member]:
             pod = await self._scope.pods.require_pod(member)
             resource = "cpu" if isinstance(condition, CpuLimit) else "memory"
@@ -110,7 +116,10 @@ class PodLimits:
             self._reset_counters(member, pod.uid, resource)
 
     async def lift(self, member: str = "", layer: str = "") -> None:
-        """Remove one limit layer from one member. An empty argument selects all members or all layers."""
+        """Remove the CPU or memory limit of the fault with the id ``layer`` from a member's pod.
+
+        An empty argument selects all members or all faults.
+        """
         async with self._locks[member]:
             still_limited = False
             for known in await self._read_notes():
@@ -130,13 +139,16 @@ class PodLimits:
         await self._meters.stop_polling()
 
     def _reset_counters(self, member: str, uid: str, resource: str) -> None:
-        """Restart the measurement of a resource, because hits under the previous limit prove nothing about the new one."""
+        """Restart the count of how often a pod reaches its CPU or memory limit.
+
+        Hits under the previous limit prove nothing about the new one.
+        """
         self._meters.meter_for(member, uid).spans[resource] = MeteredSpan()
         if resource == "memory" and (pod := self._scope.pods.last.get(member)) is not None:
             self._earlier_kills[uid] = _oom_kills(pod)
 
     async def read_limits(self, pods: Mapping[str, MemberPod]) -> dict[str, dict[str, Reading]]:
-        """Return the measurements of the active limits, by member and layer.
+        """Return the measured effect of the active CPU and memory limits, by member and fault id.
 
         A pod that was replaced is left out, because it has its template's limits again.
         """
@@ -192,7 +204,7 @@ class PodLimits:
         )
 
     async def _read_notes(self) -> list[_ResizeNote]:
-        """Return the undo notes of all resized pods from the Lease."""
+        """Return the undo records of all resized pods, which are stored on the run's Kubernetes Lease."""
         notes = await self._scope.lease.notes()
         try:
             return [msgspec.json.decode(text, type=_ResizeNote) for key, text in notes.items() if key.startswith(_NOTE_PREFIX)]
@@ -203,13 +215,16 @@ class PodLimits:
             ) from None
 
     async def _write_note(self, resized: _ResizeNote) -> None:
-        """Store a resized pod's undo note in the Lease, or remove the note if no layer is left."""
+        """Store a resized pod's undo record on the run's Kubernetes Lease, or remove it if no limit is left."""
         await self._scope.lease.renew(
             {_NOTE_PREFIX + resized.uid: msgspec.json.encode(resized).decode() if resized.layers else ""}
         )
 
     async def _resize(self, resized: _ResizeNote) -> None:
-        """Resize a pod to the strictest of its layers, and wait until the kubelet has applied the change."""
+        """Resize a pod to the strictest CPU and memory limits of its active faults, or back to its original limits.
+
+        Waits until the kubelet has applied the change.
+        """
         api, pods = self._scope.api, PODS.path(self._scope.namespace)
         path = PODS.path(self._scope.namespace, resized.pod)
         if dig(await api.find(path), "metadata.uid") != resized.uid:

@@ -49,13 +49,16 @@ def is_meter_pod(pod: KubeObject) -> bool:
 
 @dataclass(slots=True)
 class MeteredSpan:
-    """The first and the latest cgroup sample under one limit."""
+    """The first and the latest sample of a pod's cgroup counters since a CPU or memory limit was set."""
 
     first: CgroupSample | None = None
     last: CgroupSample | None = None
 
     def add(self, sample: CgroupSample) -> None:
-        """Record a sample. The first sample to arrive may be older than the limit, so counting starts with the next."""
+        """Record a sample of cgroup counters.
+
+        The first sample to arrive may be older than the resource limit, so counting starts with the next.
+        """
         if self.first is None and self.last is not None and sample.at > self.last.at:
             self.first = sample
         self.last = sample
@@ -75,7 +78,7 @@ class PodMeter:
 
 
 class PodMeters:
-    """Runs one measuring helper pod for each member with a limit.
+    """Runs one helper pod that reads cgroup counters for each member whose CPU or memory is limited by a fault.
 
     Samples are fetched in the background, so a slow kubelet delays nothing else.
     """
@@ -87,14 +90,14 @@ class PodMeters:
         self._polling: dict[str, asyncio.Task[None]] = {}
 
     def meter_for(self, member: str, uid: str) -> PodMeter:
-        """Return the measurements of a member's pod, or an empty meter if this process did not set the limit."""
+        """Return the cgroup measurements of a member's pod, or empty ones if this process did not set its resource limit."""
         meter = self._meters.get(member)
         return meter if meter is not None and meter.uid == uid else PodMeter(uid=uid, problem="another process set the limit")
 
     async def start(self, member: str, pod: MemberPod) -> PodMeter:
-        """Start a helper pod that measures a member's cgroup counters, and return its meter.
+        """Start a helper pod that reads a member's cgroup counters, and return the object that collects its samples.
 
-        A helper that cannot run does not prevent the fault. The meter then only has a ``problem``.
+        A helper that cannot run does not prevent the fault. The returned meter then only has a ``problem``.
         """
         if member in self._meters and self._meters[member].uid == pod.uid:
             return self._meters[member]
@@ -111,7 +114,10 @@ class PodMeters:
         return meter
 
     async def stop(self, member: str = "") -> None:
-        """Delete the helper pod of one member, or those of every run in the namespace, and wait until they are gone."""
+        """Delete the helper pod that measures one member's resource usage, and wait until it is gone.
+
+        Without a member, the measuring helper pods of every run in the namespace are deleted.
+        """
         await self.stop_polling(member)
         for name in await self._list_helper_names(member):
             await self._scope.api.delete(f"{self._path}/{name}")
@@ -127,7 +133,7 @@ class PodMeters:
         ]
 
     async def stop_polling(self, member: str = "") -> None:
-        """Stop fetching samples for one member or all, without sending a request to the cluster."""
+        """Stop fetching cgroup samples for one member or all, without sending a request to the cluster."""
         self._meters = {name: meter for name, meter in self._meters.items() if member not in {"", name}}
         tasks = [self._polling.pop(name) for name in list(self._polling) if member in {"", name}]
         for task in tasks:
@@ -159,9 +165,9 @@ class PodMeters:
         return sample
 
     async def _fetch_sample(self, name: str) -> CgroupSample | None:
-        """Return the helper pod's latest sample, or None if there is none yet.
+        """Return the latest cgroup sample from the log of the named helper pod, or None if there is none yet.
 
-        Raises EnvironmentProblem if it printed an error.
+        Raises EnvironmentProblem if the pod printed an error.
         """
         log = await self._scope.api.log(f"{self._path}/{name}", {"container": METER, "tailLines": "1"})
         line = log.decode(errors="replace").strip()
@@ -170,7 +176,7 @@ class PodMeters:
         return sample
 
     async def _poll(self, name: str, meter: PodMeter) -> None:
-        """Keep updating the meter with the helper pod's samples, and set its ``problem`` when they stop arriving."""
+        """Keep updating ``meter`` with the cgroup samples of the named helper pod, and record an error if they stop."""
         while True:
             try:
                 async with asyncio.timeout(_SAMPLE_TIMEOUT_S):

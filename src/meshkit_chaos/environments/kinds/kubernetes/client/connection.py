@@ -25,8 +25,8 @@ _LIMITS: Final = httpx2.Limits(max_connections=None, max_keepalive_connections=1
 class ApiConnection:
     """An authenticated HTTP connection to a Kubernetes API server.
 
-    ``locate`` is not called until the first request, so an environment whose kubeconfig is gone can still be opened and
-    removed.
+    ``locate`` loads the kubeconfig context. It is not called until the first request, so an environment whose kubeconfig is
+    gone can still be opened and removed.
     """
 
     def __init__(self, locate: Callable[[], KubeContext], clock: Clock) -> None:
@@ -86,7 +86,7 @@ class ApiConnection:
         return self._credential
 
     def _client_for(self, certificate: bytes, *, pod: str) -> httpx2.AsyncClient:
-        """Return the cached HTTP client for a client certificate and a pod.
+        """Return the cached API server HTTP client for a client certificate and the pod that requests are proxied to.
 
         A certificate is bound to its connections, so a renewed certificate needs new ones. Each pod has its own connections, so
         that requests to a frozen pod do not use up the idle connections of the others.

@@ -32,7 +32,10 @@ class PodProxy:
         self._abandoned: set[asyncio.Task[None]] = set()
 
     async def send(self, namespace: str, pod: str, request: httpx2.Request) -> httpx2.Response:
-        """Return the pod's response. An error from the API server itself is raised as a connection failure."""
+        """Send an HTTP request to a pod through the API server's proxy, and return the pod's response.
+
+        An error from the API server itself is raised as a connection failure.
+        """
         target = PODS.path(namespace, f"{pod}:{request.url.port or 80}", "proxy") + request.url.raw_path.decode()
         pending = asyncio.create_task(self._forward(target, request))
         try:

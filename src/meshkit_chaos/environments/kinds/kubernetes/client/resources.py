@@ -54,9 +54,9 @@ WORKLOADS: Final = {
 
 
 def dig(value: Any, path: str, default: Any = None) -> Any:
-    """Return the value at a dotted path such as ``status.podIP``, or the default if it is missing.
+    """Return the value at a dotted path such as ``status.podIP`` in nested dictionaries, or else the default.
 
-    The API server omits empty fields.
+    The Kubernetes API server omits empty fields.
     """
     for key in path.split("."):
         value = value.get(key) if isinstance(value, dict) else None

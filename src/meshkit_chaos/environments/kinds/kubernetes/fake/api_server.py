@@ -45,7 +45,7 @@ _WATCH_ERRORS: Final = {410: ("Expired", "too old resource version"), 504: ("Tim
 class FakeApiServer:
     """An HTTP server that imitates the Kubernetes API.
 
-    ``users`` maps tokens to user names. ``asked`` records every right that a request needed, in order.
+    ``users`` maps tokens to user names. The attribute ``asked`` lists every RBAC right that a request needed, in order.
     """
 
     def __init__(self, objects: ObjectStore, node: FakeNode) -> None:

@@ -17,7 +17,7 @@ from meshkit_chaos.slo import Duration, Ratio
 
 
 def parse_link_policy(spec: KubeObject) -> LinkPolicy:
-    """Convert a NetworkChaos spec to a link policy."""
+    """Convert a Chaos Mesh NetworkChaos spec to this tool's network fault settings (partition, delay, loss, rate)."""
 
     def read_ratio(path: str) -> Ratio:
         return Ratio.parse(f"{dig(spec, path, 0)}%")
@@ -42,7 +42,7 @@ class FakeChaosMesh:
         objects.controllers.update(PodChaos=self._reconcile, NetworkChaos=self._reconcile)
 
     async def _reconcile(self, fault: KubeObject) -> None:
-        """Take one chaos object through selection, injection, recovery and removal."""
+        """Act as Chaos Mesh for one chaos object: select its pod, inject the fault, revert it, and remove the object."""
         objects = self._objects
         await objects.until(lambda: self._behaviour.chaos_mesh != "hung")
         pods = self._selected_pods(fault["spec"])
@@ -64,7 +64,7 @@ class FakeChaosMesh:
         return [pod for place in named if (pod := self._objects.find("Pod", *place)) and self._node.member_of(pod)]
 
     def _has_ended(self, fault: KubeObject) -> bool:
-        """Return whether a fault has expired or been deleted. Always false while the controller is hung."""
+        """Return whether a Chaos Mesh object has expired or been deleted. Always false while the fake controller is hung."""
         duration_s = Duration.parse(fault["spec"]["duration"]).seconds if "duration" in fault["spec"] else math.inf
         expired = self._objects.now() >= parse_timestamp(fault["metadata"]["creationTimestamp"]) + duration_s
         return self._behaviour.chaos_mesh != "hung" and (expired or not self._objects.is_live(fault))

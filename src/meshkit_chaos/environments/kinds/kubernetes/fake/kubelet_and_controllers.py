@@ -62,7 +62,7 @@ class FakeNode:
         objects.controllers.update(StatefulSet=self._reconcile_replicas, Deployment=self._reconcile_replicas, Pod=self._run_pod)
 
     def member_of(self, pod: KubeObject | None) -> str:
-        """Return the name of the backing member that runs this pod, or "" if there is none."""
+        """Return the name of the member (of the environment behind the fake cluster) that runs this pod, or ""."""
         return next((member for member, one in self.pods.items() if one is pod), "")
 
     async def crash(self, pod: KubeObject, reason: str = "Error") -> None:
@@ -83,7 +83,7 @@ class FakeNode:
         is_counted = objects.exists if owner is workload else objects.is_live
 
         def mismatched_slots() -> list[int]:
-            """Return the replica indexes whose pod is missing or surplus."""
+            """Return the replica indexes of the workload whose pod is missing or surplus."""
             return sorted(
                 {slot for slot, pod in pods.items() if is_counted(pod)} ^ set(range(dig(workload, "spec.replicas", 1)))
             )
@@ -205,7 +205,10 @@ class FakeNode:
         self._mark_terminated(helper, 0, message=THAWED)
 
     async def _run_meter(self, meter: KubeObject) -> None:
-        """Simulate the output of ``meter.sh``, with counters derived from the limits and the configured demand."""
+        """Simulate the helper pod that prints a member's cgroup counters.
+
+        The counters are derived from the member's CPU and memory limits and the fake cluster's configured demand.
+        """
         objects, container = self._objects, meter["spec"]["containers"][0]
         status = first_container_status(
             next(pod for pod in self.pods.values() if fnmatch.fnmatch(pod["metadata"]["uid"], container["command"][-1]))

@@ -34,9 +34,7 @@ class MemberClients:
 
     @cached_property
     def seeing(self) -> httpx2.AsyncClient:
-        """The HTTP client for observing members, which reuses connections and skips verifying certificates
-        that the run issued.
-        """
+        """The HTTP client for observing members, which reuses connections and does not verify run-issued certificates."""
         if self._issued is None:
             return member_client(self._description.tls, Path(self._description.path).parent, connect=self._connect)
         return member_client(self._issued.observer_tls_files(insecure=True), Path(), connect=self._connect)

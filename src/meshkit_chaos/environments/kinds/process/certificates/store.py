@@ -44,9 +44,9 @@ class CertificateStore:
         self._certificates = certificates
 
     def issue_all(self, specs: Iterable[MemberSpec]) -> None:
-        """Create the authority, and issue certificates for the observer and every member before they start.
+        """Create the run's certificate authority, and issue TLS certificates for every member and for this tool.
 
-        Raises CannotRun if the files cannot be written.
+        This happens before the members start. Raises CannotRun if the files cannot be written.
         """
         kind, valid = self._certificates.key, self._default_validity()
         root = new_authority(valid, kind)
@@ -92,7 +92,7 @@ class CertificateStore:
         )
 
     def next_authority(self) -> CertificatePair:
-        """Return the authority that replaces the original one, creating it on first use.
+        """Return the certificate authority that replaces the original one in a CA rotation, creating it on first use.
 
         All members get the same replacement, so that they trust each other.
         """

@@ -40,7 +40,7 @@ def run_drift_loop(file: ClockFile) -> None:
 
 
 def step_interval_s(shift: ClockShift) -> float:
-    """Return the seconds to sleep until the clock has drifted by one step, within fixed bounds."""
+    """Return the seconds to sleep until a drifting clock has gained or lost one millisecond, within fixed bounds."""
     return min(max(_STEP_NS / abs(shift.gains), _OFTEN_S), _SELDOM_S)
 
 

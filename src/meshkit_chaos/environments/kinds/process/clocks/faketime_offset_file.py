@@ -39,9 +39,9 @@ class ClockShift:
         return self.ahead + self.gains * (now - self.since) // 10**9
 
     def with_conditions(self, conditions: Sequence[MovedClock], now: int) -> ClockShift:
-        """Return the shift that results when exactly these clock conditions are active from ``now`` on.
+        """Return the member's clock offset and drift when exactly these clock faults are active from ``now`` on.
 
-        A jump lasts as long as its condition. Accumulated drift remains while any condition is active.
+        A jump lasts as long as its fault. Accumulated drift remains while any clock fault is active.
         """
         if not conditions:
             return ClockShift()
@@ -72,12 +72,12 @@ class ClockFile:
         return (self._folder / _EVER).exists()
 
     def read_shift(self) -> ClockShift:
-        """Return the clock shift that was last written to the file."""
+        """Return the clock offset and drift that were last written to the file."""
         first = self.path.read_text(encoding="ascii").splitlines()[0]
         return ClockShift(*map(int, first[1:].split())) if first.startswith("#") else ClockShift()
 
     def move(self, shift: ClockShift, now: int) -> None:
-        """Atomically write a shift, with its offset at the monotonic time ``now``.
+        """Atomically write a member's clock offset to the file, as ``shift`` gives it at the monotonic time ``now``.
 
         The offset has no fraction, because the decimal separator depends on the member's locale.
         """

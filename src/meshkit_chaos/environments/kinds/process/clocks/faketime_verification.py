@@ -25,7 +25,10 @@ _LOADING_S: Final = 0.5
 
 
 def has_machine_clock(process: MarkedProcess, file: Path) -> bool:
-    """Return whether a process cannot get its time from the clock ``file``. False if it is just starting or exiting."""
+    """Return whether a process still sees the real time, because it cannot use the libfaketime offset ``file``.
+
+    Returns False if the process is just starting or exiting.
+    """
     uptime = float(Path("/proc/uptime").read_text(encoding="ascii").split()[0])
     if uptime - process.started / os.sysconf("SC_CLK_TCK") < _LOADING_S:
         return False
@@ -34,9 +37,10 @@ def has_machine_clock(process: MarkedProcess, file: Path) -> bool:
 
 
 def has_read_offset(process: MarkedProcess, shift: ClockShift, now: int) -> bool:
-    """Return whether a process's memory holds an offset that the clock has had since it was shifted.
+    """Return whether a process has picked up its shifted clock, by searching its memory for the libfaketime offset.
 
-    If ptrace restrictions hide the memory, a process that has loaded the library is assumed to have read the offset.
+    Any offset that the clock has had since it was shifted counts. If ptrace restrictions hide the memory, a process that has
+    loaded the library is assumed to have read the offset.
     """
     regions = read_memory_mappings(process.pid)
     data = [region for region in regions if region.writable and region.path.endswith(libfaketime.LIBRARY_NAME)]

@@ -45,9 +45,9 @@ class ClockProbe:
         return min([await self._read_once() for _ in range(_READINGS)], key=lambda reading: reading.uncertainty)
 
     async def measure_drift(self, expected: float) -> float:
-        """Return how fast the clock gains on the machine's clock, in seconds per second.
+        """Measure how fast a member's clock gains on the machine's clock, in seconds per second.
 
-        Returns as soon as the measurement confirms ``expected``, and otherwise after a full second.
+        Returns as soon as the measurement confirms the ``expected`` rate, and otherwise after a full second.
         """
         first = await self.read()
         while True:
@@ -61,7 +61,7 @@ class ClockProbe:
                 return gained
 
     async def _read_once(self) -> ClockReading:
-        """Measure the clock offset with one request to the helper process."""
+        """Measure the offset of a member's clock from the machine's clock, with one request to the helper process."""
         assert self._process.stdin is not None
         assert self._process.stdout is not None
         before = _CLOCK.wall_ns()
@@ -76,7 +76,7 @@ class ClockProbe:
 
 @asynccontextmanager
 async def start_clock_probe(variables: Mapping[str, str]) -> AsyncIterator[ClockProbe]:
-    """Run the clock helper process with these environment variables for the duration of the ``with`` block.
+    """Run a helper process that reports the time under a member's libfaketime ``variables``, for the ``with`` block.
 
     Raises EnvironmentProblem if it cannot be started or does not respond in time.
     """

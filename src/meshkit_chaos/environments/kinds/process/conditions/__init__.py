@@ -1,4 +1,4 @@
-"""Conditions, such as resource limits, for members that are local processes: one handler each, and their tracking."""
+"""Lasting fault conditions, such as resource limits, for members that are local processes: handlers and tracking."""
 
 from meshkit_chaos.environments.kinds.process.conditions.handler_interface import ConditionHandler, MemberContext
 from meshkit_chaos.environments.kinds.process.conditions.handler_registry import condition_unavailable_reason

@@ -41,7 +41,7 @@ _POLL_INTERVAL_S: Final = 0.05
 
 
 class CertificateHandler:
-    """The condition handler that replaces a member's certificate, as an ``OtherCertificate`` specifies."""
+    """The fault handler that replaces a member's TLS certificate, for example with an expired or wrongly named one."""
 
     def unavailable_reason(self) -> str:
         return ""
@@ -51,9 +51,9 @@ class CertificateHandler:
         return {}
 
     async def apply(self, member: MemberContext, conditions: Sequence[Condition]) -> None:
-        """Install the certificate of the newest condition, or restore the original if there is none.
+        """Install the TLS certificate that the newest fault in ``conditions`` calls for on a member.
 
-        Raises EnvironmentProblem.
+        The original certificate is restored if there is no such fault. Raises EnvironmentProblem.
         """
         wanted = next((item for item in reversed(conditions) if isinstance(item, OtherCertificate)), None)
         saved = _load_condition(member)
@@ -120,21 +120,21 @@ def _certificate_store(member: MemberContext) -> CertificateStore:
 
 
 def _load_condition(member: MemberContext) -> OtherCertificate | None:
-    """Return the certificate condition that was applied to the member and not yet reverted, or None."""
+    """Load the parameters of the certificate fault that was applied to the member and not yet reverted, or None."""
     with contextlib.suppress(FileNotFoundError):
         return decode((member.notes / _CONDITION_FILE).read_bytes(), OtherCertificate)
     return None
 
 
 def _load_last_measurement(member: MemberContext) -> Mapping[Figure, float]:
-    """Return the saved result of the last successful handshake with the member, or an empty mapping."""
+    """Load the saved measurements of the last successful TLS handshake with the member, or an empty mapping."""
     with contextlib.suppress(FileNotFoundError):
         return decode((member.notes / _LAST_MEASUREMENT_FILE).read_bytes(), dict[Figure, float])
     return {}
 
 
 def _issue_replacement(member: MemberContext, condition: OtherCertificate) -> None:
-    """Issue and save the expired, rotated, wrongly named or foreign certificate that a condition requires."""
+    """Issue and save the TLS certificate that a fault requires: expired, rotated, wrongly named or from another CA."""
     store = _certificate_store(member)
     original, names = store.load_member_files(member.spec.name), store.subject_names(member.spec)
     authority = original[AUTHORITY]
@@ -153,7 +153,7 @@ def _issue_replacement(member: MemberContext, condition: OtherCertificate) -> No
 
 
 def _save_replacement(member: MemberContext, pair: CertificatePair, authority: str, condition: OtherCertificate) -> None:
-    """Save a replacement certificate and its condition in the member's state directory."""
+    """Save a member's replacement TLS certificate, and the parameters of its fault, in the state directory."""
     write_private_files(member.notes / _REPLACEMENT_DIR, {CERT: pair.cert, KEY: pair.key, AUTHORITY: authority})
     (member.notes / _LAST_MEASUREMENT_FILE).unlink(missing_ok=True)
     write_durably(member.notes / _CONDITION_FILE, encode(condition))
@@ -174,7 +174,7 @@ async def _install_files(member: MemberContext, files: PemFiles, condition: Othe
 
 
 async def _trigger_reload(member: MemberContext, condition: OtherCertificate, *, identity: str) -> None:
-    """Make a member reload its certificate, by a restart or a signal, and close its connections if requested.
+    """Make a member reload its TLS certificate by a restart or a signal, and close its connections if requested.
 
     ``identity`` is the process that read the old files. A newer process started with the new files, and is left alone.
     """
@@ -198,7 +198,7 @@ async def _wait_for_handshake(member: MemberContext) -> None:
 
 
 async def _wait_for_original(member: MemberContext) -> None:
-    """Wait briefly for the member to serve its original certificate again. ``measure`` verifies the result."""
+    """Wait briefly for the member to serve its original TLS certificate again. A timeout is not an error."""
     original = certificate_digest(_certificate_store(member).load_member_files(member.spec.name)[CERT])
     await _poll_certificate(
         member, lambda current: current is not None and current.digest == original, within_s=_RESTORE_TIMEOUT_S

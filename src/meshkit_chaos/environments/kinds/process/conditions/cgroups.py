@@ -137,7 +137,10 @@ class MemberCgroup:
         return folder
 
     def leave(self, limits: Limits) -> None:
-        """Lift the cgroup's limits by writing ``limits``. If nothing else is limited, move its processes out and remove it."""
+        """Lift the cgroup's limits by writing ``limits``, which holds the values that mean "unlimited".
+
+        If nothing else is limited, the processes are moved out and the cgroup is removed.
+        """
         group = self._load()
         if group is None:
             return
@@ -198,7 +201,7 @@ class MemberCgroup:
 
     @property
     def _name(self) -> str:
-        """The name of the cgroup's directory, which includes the marker and the member's name."""
+        """The name of the cgroup's directory, which includes the environment's unique id and the member's name."""
         return f"{PREFIX}{self._member.marker}-{self._member.spec.name}"
 
 
@@ -234,7 +237,7 @@ def _move_to_cgroup(pid: int, group: Path) -> None:
 
 
 def _is_limited(folder: Path) -> bool:
-    """Return whether a cgroup still has a CPU, memory or I/O limit. In cgroup v2, all conditions share one cgroup."""
+    """Return whether a cgroup still has a CPU, memory or I/O limit. In cgroup v2, these limits share one cgroup."""
     limits = (folder / name for name in ("cpu.max", "memory.max", "io.max"))
     return any(words and words[0] != "max" for words in map(read_words, limits))
 

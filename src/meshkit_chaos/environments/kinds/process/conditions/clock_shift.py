@@ -33,7 +33,7 @@ _DRIFT_MODULE: Final = "meshkit_chaos.environments.kinds.process.clocks.drifting
 
 
 class ClockShiftHandler:
-    """The condition handler that shifts or drifts a member's clock with ``libfaketime``, as a ``MovedClock`` specifies."""
+    """The fault handler that shifts a member's clock, or makes it drift, with ``libfaketime``."""
 
     def unavailable_reason(self) -> str:
         return (
@@ -41,6 +41,7 @@ class ClockShiftHandler:
         )
 
     def variables(self, member: MemberContext) -> Mapping[str, str]:
+        """Create a member's clock offset file, and return the environment variables that make it load ``libfaketime``."""
         if libfaketime.find_library() is None:
             return {}
         file, account = ClockFile(member.notes), account_to_switch_to(member.spec.user)
@@ -54,6 +55,7 @@ class ClockShiftHandler:
         return _clock_variables(member, file.path)
 
     async def apply(self, member: MemberContext, conditions: Sequence[Condition]) -> None:
+        """Give a member's clock the offset and drift of the clock faults in ``conditions``, or reset it if there are none."""
         file = ClockFile(member.notes)
         try:
             file.create()
@@ -69,6 +71,10 @@ class ClockShiftHandler:
             ) from error
 
     async def measure(self, member: MemberContext) -> Mapping[Figure, float] | None:
+        """Measure the actual offset and drift of a member's clock, and how many of its processes use that clock.
+
+        Returns None if the clock is not shifted.
+        """
         file = ClockFile(member.notes)
         if not file.was_ever_moved:
             return None
@@ -98,9 +104,9 @@ def _allow_traversal(top: Path, member: MemberContext) -> None:
 
 
 async def _shift_clock(member: MemberContext, file: ClockFile, requested: Sequence[MovedClock]) -> None:
-    """Write the requested shift to the clock file, and start the drift process if the clock must drift.
+    """Write the offset of these clock faults to a member's libfaketime file, and start the drift helper if needed.
 
-    A clock that already matches is left alone, unless its drift process has died.
+    A clock that already matches is left alone, unless the helper process that makes it drift has died.
     """
     previous, now = file.read_shift(), _CLOCK.monotonic_ns()
     shift = previous.with_conditions(requested, now)
@@ -121,7 +127,10 @@ async def _shift_clock(member: MemberContext, file: ClockFile, requested: Sequen
 
 
 def _reset_clock(member: MemberContext, file: ClockFile) -> None:
-    """Reset a member's clock and stop its drift process, then reset again in case that process wrote a last step."""
+    """Reset a member's clock to the real time, and stop the helper process that makes it drift.
+
+    The clock is reset again afterwards, in case that process wrote a last step.
+    """
     file.reset()
     while _stop_drift_process(member):
         file.reset()

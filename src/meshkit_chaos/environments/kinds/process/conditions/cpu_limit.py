@@ -27,7 +27,7 @@ _LIMIT_RECORD: Final = "since"
 
 
 class CpuLimitHandler:
-    """The condition handler that sets a CPU quota on a member, as a ``CpuLimit`` specifies.
+    """The fault handler that limits a member's CPU time with a cgroup quota.
 
     cgroup v1 limits CPU time in one tree and accounts for it in another.
     """
@@ -43,6 +43,7 @@ class CpuLimitHandler:
         return {}
 
     async def apply(self, member: MemberContext, conditions: Sequence[Condition]) -> None:
+        """Set a member's CPU quota to the strictest limit in ``conditions``, or remove the quota if there is none."""
         group, accounting = MemberCgroup(member, "cpu"), MemberCgroup(member, "cpuacct")
         share = min((item.share for item in conditions if isinstance(item, CpuLimit)), default=None)
         if share is None:
@@ -60,6 +61,7 @@ class CpuLimitHandler:
             (member.notes / _LIMIT_RECORD).write_text(" ".join(map(str, record)), encoding="ascii")
 
     async def measure(self, member: MemberContext) -> Mapping[Figure, float] | None:
+        """Measure a member's CPU quota, usage and throttling since the quota was set. Returns None if it has no quota."""
         group, accounting = MemberCgroup(member, "cpu").folder, MemberCgroup(member, "cpuacct").folder
         if group is None or (quota := _read_quota(group)) is None:
             return None
@@ -77,6 +79,7 @@ class CpuLimitHandler:
         }
 
     def end(self, member: MemberContext) -> Sequence[str]:
+        """Remove the member's CPU cgroups at teardown, and return a message for each that still exists."""
         return [left for controller in ("cpu", "cpuacct") if (left := MemberCgroup(member, controller).remove())]
 
 

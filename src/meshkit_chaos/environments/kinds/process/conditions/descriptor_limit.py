@@ -46,7 +46,7 @@ class _ProcessSnapshot(Struct, frozen=True, kw_only=True):
 
 
 class DescriptorLimitHandler:
-    """The condition handler that lowers a member's open file limit, as a ``DescriptorLimit`` specifies."""
+    """The fault handler that lowers the open file limit of a member's processes."""
 
     def unavailable_reason(self) -> str:
         return (
@@ -60,6 +60,7 @@ class DescriptorLimitHandler:
         return {}
 
     async def apply(self, member: MemberContext, conditions: Sequence[Condition]) -> None:
+        """Lower the open file limit of a member's processes as the strictest fault requires. Without one, restore it."""
         headroom = min((item.more for item in conditions if isinstance(item, DescriptorLimit)), default=None)
         if headroom is not None and not _load_snapshots(member) and (member.starting or not member.processes):
             return  # the limit is relative to what a ready member has open
@@ -77,7 +78,10 @@ class DescriptorLimitHandler:
             (member.notes / _HEADROOM_FILE).unlink(missing_ok=True)
 
     async def measure(self, member: MemberContext) -> Mapping[Figure, float] | None:
-        """Measure the process that is closest to its open file limit, among the limited ones if there are any."""
+        """Measure the open files and the limit of the member's process that is closest to its open file limit.
+
+        Only processes that a fault has limited are considered, if there are any. Returns None if no limit is in force.
+        """
         snapshots, imposed = _load_snapshots(member), _imposed_limits(member)
         limits = {process: limit for process in member.processes if (limit := _soft_limit(process)) >= 0}
         limited = [process for process, limit in limits.items() if _is_limited(process, limit, snapshots, imposed)]
@@ -145,7 +149,10 @@ def _open_descriptors(process: MarkedProcess) -> tuple[int, ...]:
 def _set_process_limit(
     member: MemberContext, process: MarkedProcess, snapshots: Mapping[str, _ProcessSnapshot], headroom: int | None
 ) -> None:
-    """Set a process's soft limit to allow ``headroom`` more descriptors, or restore it if that is None. Raises OSError."""
+    """Set a process's soft open file limit to allow ``headroom`` more descriptors, or restore it if that is None.
+
+    ``snapshots`` holds each process's original limit and open descriptors. Raises OSError.
+    """
     with contextlib.suppress(ProcessLookupError):
         soft, hard = resource.prlimit(process.pid, resource.RLIMIT_NOFILE)
         known = snapshots.get(process.identity)
@@ -170,18 +177,24 @@ def _is_limited(
 
 
 def _imposed_limits(member: MemberContext) -> frozenset[int]:
-    """Return the open file limits that only this tool has set. An unknown process with such a limit inherited it."""
+    """Return the open file limits that a fault has set on the member's processes, except any that were also original.
+
+    A new process with one of these limits must have inherited it from a limited process.
+    """
     return _load_limits(member, _APPLIED_LIMITS) - _load_limits(member, _ORIGINAL_LIMITS)
 
 
 def _load_limits(member: MemberContext, name: str) -> frozenset[int]:
-    """Return the limits that are recorded as entry names in the state subdirectory ``name``."""
+    """Load the open file limits that were recorded for a member, from the state subdirectory ``name``.
+
+    One subdirectory holds the original limits, and another the limits that a fault applied.
+    """
     folder = member.notes / name
     return frozenset(int(file.name) for file in folder.iterdir()) if folder.exists() else frozenset()
 
 
 def _load_snapshots(member: MemberContext) -> dict[str, _ProcessSnapshot]:
-    """Return the saved original limit and open descriptors of each process, by process identity."""
+    """Load the saved original open file limit and descriptors of each of a member's processes, by process identity."""
     try:
         return decode((member.notes / _SNAPSHOTS_FILE).read_bytes(), dict[str, _ProcessSnapshot])
     except FileNotFoundError:
@@ -189,9 +202,10 @@ def _load_snapshots(member: MemberContext) -> dict[str, _ProcessSnapshot]:
 
 
 def _update_snapshots(member: MemberContext) -> dict[str, _ProcessSnapshot]:
-    """Save snapshots of processes that are new or have changed their own limit, and return all snapshots.
+    """Record the original open file limit and descriptors of a member's processes, and return all these snapshots.
 
-    A process that started under the limit is allowed as many descriptors as the largest process had when the limit began.
+    Only processes that are new or have changed their own limit are updated. A process that started under the fault's limit is
+    allowed as many descriptors as the largest process had when the fault began.
     """
     snapshots, imposed = _load_snapshots(member), _imposed_limits(member)
     largest = tuple(range(max((len(snapshot.open) for snapshot in snapshots.values()), default=0)))

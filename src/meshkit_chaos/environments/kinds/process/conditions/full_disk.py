@@ -24,7 +24,7 @@ _BLOCK: Final = 4096
 
 
 class FullDiskHandler:
-    """The condition handler that fills a member's dedicated disk, as a ``DiskFill`` specifies."""
+    """The fault handler that fills a member's dedicated disk until only a given amount is free."""
 
     def unavailable_reason(self) -> str:
         return disks_unavailable_reason()
@@ -34,6 +34,7 @@ class FullDiskHandler:
         return {}
 
     async def apply(self, member: MemberContext, conditions: Sequence[Condition]) -> None:
+        """Fill a member's dedicated disk as the strictest fault in ``conditions`` requires, or free it if there is none."""
         left = min((item.left for item in conditions if isinstance(item, DiskFill)), default=None)
         file = Path(member.spec.folder) / _FILLER_FILE
         try:
@@ -47,6 +48,7 @@ class FullDiskHandler:
             raise EnvironmentProblem(f"the disk of {member.spec.name} cannot be filled or freed: {error.strerror}") from error
 
     async def measure(self, member: MemberContext) -> Mapping[Figure, float] | None:
+        """Measure the free space and the failed writes on a member's filled disk. Returns None if it is not filled."""
         file = Path(member.spec.folder) / _FILLER_FILE
         if not file.exists():
             return None

@@ -1,6 +1,6 @@
-"""The interface for handlers that each impose one kind of condition on local processes.
+"""The interface for handlers that each impose one kind of lasting fault, such as a CPU limit, on local processes.
 
-A handler keeps no state in memory, so another process can revert the condition.
+A handler keeps no state in memory, so another process can revert the fault.
 """
 
 from __future__ import annotations
@@ -20,10 +20,10 @@ from meshkit_chaos.scenario.environment import EnvironmentDescription
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class MemberContext:
-    """One member as a condition handler sees it.
+    """What the handler of a lasting fault, such as a CPU limit or a clock shift, needs to know about one member.
 
-    ``processes`` are its running processes, with the main one first. ``state_dir`` is a directory for this member and this kind
-    of condition alone, which exists from the first condition until teardown. ``starting`` means that the member was launched
+    ``processes`` are its running processes, with the main one first. ``notes`` is a state directory for this member and this
+    kind of fault alone, which exists from the first such fault until teardown. ``starting`` means that the member was launched
     but is not ready, so its current resource use is not representative.
     """
 
@@ -37,34 +37,40 @@ class MemberContext:
 
 
 class ConditionHandler(Protocol):
-    """The implementation of one kind of condition, such as a CPU limit, for local processes.
+    """The interface for imposing one kind of lasting fault (a condition), such as a CPU limit, on local processes.
 
     Every method may be called twice, or after a call that was interrupted by a kill. Methods raise EnvironmentProblem.
     """
 
     def unavailable_reason(self) -> str:
-        """Return why this machine cannot impose the condition, with a remedy, or an empty string. Has no side effects."""
+        """Return why this machine cannot impose this kind of fault, such as a CPU limit, with a remedy.
+
+        Returns an empty string if it can. Has no side effects.
+        """
         ...
 
     def variables(self, member: MemberContext) -> Mapping[str, str]:
-        """Return the environment variables that a member needs from its first start for the condition to work later.
+        """Return the environment variables that a member needs from its first start for this kind of fault to work later.
 
-        This is called before each start, with empty ``processes``. Files that the variables refer to may be created in
-        ``state_dir``.
+        An example is ``LD_PRELOAD`` for a clock shift. This is called before each start, with empty ``member.processes``. Files
+        that the variables refer to may be created in the directory ``member.notes``.
         """
         ...
 
     async def apply(self, member: MemberContext, conditions: Sequence[Condition]) -> None:
-        """Enforce the strictest of these conditions on a member, or restore its original state if there are none.
+        """Enforce the strictest of these faults, such as CPU limits, on a member, or restore it if there are none.
 
         This is called again whenever the member is launched, and once more when it is ready.
         """
         ...
 
     async def measure(self, member: MemberContext) -> Mapping[Figure, float] | None:
-        """Return measurements of the condition that is actually in force on a member, or None if there is none."""
+        """Measure this kind of fault, such as a CPU limit, on a member. Returns None if it is not in force."""
         ...
 
     def end(self, member: MemberContext) -> Sequence[str]:
-        """Remove resources outside the data directory at teardown, after the member has exited, and describe leftovers."""
+        """Remove what this kind of fault created outside the data directory, such as cgroups, and describe what remains.
+
+        This is called at teardown, after the member has exited.
+        """
         ...

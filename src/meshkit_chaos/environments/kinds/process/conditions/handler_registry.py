@@ -26,5 +26,5 @@ CONDITION_HANDLERS: Final[dict[ConditionName, ConditionHandler]] = {
 
 
 def condition_unavailable_reason(name: ConditionName) -> str:
-    """Return why this machine cannot impose a kind of condition, or an empty string if it can."""
+    """Return why this machine cannot impose a kind of lasting fault, such as ``limit-cpu``, or "" if it can."""
     return CONDITION_HANDLERS[name].unavailable_reason() if name in CONDITION_HANDLERS else ""

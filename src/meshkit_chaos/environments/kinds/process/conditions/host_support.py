@@ -38,7 +38,10 @@ def describe_unsupported_faults(plan: Plan) -> Iterator[str]:
 
 
 def _check_other_user_limits(plan: Plan, target: Target) -> Iterator[str]:
-    """Yield a message if targets run as another user and we lack CAP_SYS_RESOURCE, which changing their limits needs."""
+    """Yield a message if the open file limit of a fault's targets cannot be changed, because they run as another user.
+
+    Changing another user's limits needs the capability CAP_SYS_RESOURCE.
+    """
     if has_capability(_CAP_SYS_RESOURCE):
         return
     members = target.names or plan.capabilities.members

@@ -1,7 +1,8 @@
-"""Impose, measure and lift conditions on members, recording each on disk first so that any process can lift it.
+"""Impose, measure and lift conditions, such as resource limits, on members that are local processes.
 
-Each layer is a small file in the environment's data directory, so the watchdog or ``recover`` can find it without the runner.
-The file is deleted only after the layer is lifted, so an interrupted lift is repeated.
+Each fault injection (layer) is first recorded as a small file in the environment's data directory, so the watchdog or
+``recover`` can find and lift it without the runner. The file is deleted only after the layer is lifted, so an interrupted lift
+is repeated.
 """
 
 from __future__ import annotations
@@ -44,9 +45,10 @@ ListProcesses = Callable[[], Mapping[str, tuple[MarkedProcess, ...]]]
 
 
 class MemberConditions:
-    """The conditions and actions imposed on the local members whose data directory is ``data``.
+    """The lasting faults (resource limits, clock shifts, certificates) and one-off actions applied to local members.
 
-    ``running`` returns the current processes of each member.
+    They are recorded in the data directory ``data``, so that any process can revert them. ``running`` returns the current
+    processes of each member.
     """
 
     def __init__(
@@ -59,7 +61,7 @@ class MemberConditions:
         self._changing: set[tuple[str, ConditionName]] = set()
 
     def prepare_spec(self, spec: MemberSpec) -> MemberSpec:
-        """Return the member spec with its certificates, and the variables that the environment's conditions need at launch.
+        """Return the member spec with its certificates, and the launch variables that faults such as clock shifts need.
 
         The result contains a private key, so it must never be saved.
         """
@@ -69,7 +71,7 @@ class MemberConditions:
         return with_certificates(structs.replace(spec, env={**spec.env, **extra}), self._description, self._folder.parent)
 
     async def change(self, call: Impose | Lift, spec: MemberSpec) -> None:
-        """Impose or lift one layer on a member, and return once that is complete."""
+        """Apply (``Impose``) or revert (``Lift``) one fault, such as a resource limit, on a member, and wait for it."""
         name = condition_name(call.condition) if isinstance(call, Impose) else call.condition
         if isinstance(call, Impose) and name not in available_conditions(self._description):
             message = f"environment {self._description.name} does not support {name}"
@@ -90,7 +92,10 @@ class MemberConditions:
             self._changing.discard((spec.name, name))
 
     async def _change_layer(self, call: Impose | Lift, spec: MemberSpec, name: ConditionName) -> None:
-        """Record a layer and then apply it, or lift a layer and then delete its record."""
+        """Record a lasting fault, such as a CPU limit, and then apply it, or revert the fault and then delete its record.
+
+        ``name`` is the kind of fault.
+        """
         file = self._state_dir(spec, name) / _LAYERS / hashlib.sha256(call.layer.encode()).hexdigest()[:32]
         if isinstance(call, Impose):
             self._save_layer(file, call)
@@ -100,9 +105,9 @@ class MemberConditions:
             file.unlink(missing_ok=True)
 
     async def reapply_after_start(self, spec: MemberSpec, *, ready: bool) -> None:
-        """Reapply a member's conditions after it is launched. Called at once, and again when it is ready.
+        """Reapply a member's active faults, such as resource limits, after it is launched and again when it is ``ready``.
 
-        Servers set their own limits while they start. A handler that is itself restarting the member is skipped.
+        Servers set their own limits while they start. A fault whose handler is itself restarting the member is skipped.
         """
         for name in self._used_conditions(spec.name):
             if (spec.name, name) not in self._changing and _load_layers(self._state_dir(spec, name)):
@@ -110,7 +115,7 @@ class MemberConditions:
 
     @contextlib.asynccontextmanager
     async def lift_throttles_if_slow(self, spec: MemberSpec, *, after_s: float | None) -> AsyncIterator[None]:
-        """Lift the member's throttles for the rest of the ``with`` block if it takes longer than ``after_s``.
+        """Lift a member's CPU and I/O limits for the rest of the ``with`` block if it takes longer than ``after_s``.
 
         A process that waits for a throttled disk reacts to no signal, not even SIGKILL.
         """
@@ -133,9 +138,9 @@ class MemberConditions:
                 await self._apply(name, spec)
 
     async def lift_throttles(self, specs: Iterable[MemberSpec]) -> None:
-        """Lift CPU and I/O throttles before teardown, so that members can exit in time.
+        """Lift the members' CPU and I/O limits before teardown, so that they can exit in time.
 
-        Errors are ignored, because ``clean_up`` reports any leftover cgroup.
+        Errors are ignored, because ``end`` reports any leftover cgroup.
         """
         for spec in specs:
             for name in set(_THROTTLES) & set(self._used_conditions(spec.name)):
@@ -143,9 +148,10 @@ class MemberConditions:
                     await CONDITION_HANDLERS[name].apply(self._held(spec, name), ())
 
     async def seen(self, spec: MemberSpec, running: tuple[MarkedProcess, ...]) -> dict[str, Reading]:
-        """Return measurements of what is in force on a member, by layer, including conditions that have no record.
+        """Measure the faults that are in force on a member, such as resource limits, and return the readings by fault id.
 
-        The caller passes the member's processes as ``running``, because scanning for them would delay other scheduled work.
+        This includes faults that have no record. The caller passes the member's processes as ``running``, because scanning for
+        them would delay other scheduled work.
         """
         readings = await self._actions.seen(spec, frozen=bool(running) and running[0].stopped)
         for name in self._used_conditions(spec.name):
@@ -160,7 +166,7 @@ class MemberConditions:
         return dict(sorted(readings.items()))
 
     def end(self, specs: Mapping[str, MemberSpec]) -> tuple[str, ...]:
-        """Remove the conditions' resources outside the data directory, and return a description of each leftover."""
+        """Remove what faults created outside the data directory, such as cgroups, and describe anything that remains."""
         leftovers: list[str] = []
         for spec in specs.values():
             for name in self._used_conditions(spec.name):
@@ -170,9 +176,10 @@ class MemberConditions:
     async def _apply(
         self, name: ConditionName, spec: MemberSpec, *, without: str | None = None, starting: bool = False
     ) -> None:
-        """Apply a member's recorded conditions of one kind, except the layer ``without``.
+        """Apply all of a member's recorded faults of the kind ``name``, such as ``limit-cpu``, to its processes.
 
-        This repeats while new processes appear, because a child may have been forked before its parent was limited.
+        ``without`` is the id of a fault to leave out, because it is being reverted. This repeats while new processes appear,
+        because a child may have been forked before its parent was limited.
         """
         known: frozenset[str] = frozenset()
         for _ in range(_MAX_APPLY_PASSES):
@@ -186,12 +193,18 @@ class MemberConditions:
             await asyncio.sleep(0 if found else _POLL_INTERVAL_S)
 
     def _used_conditions(self, member: str) -> tuple[ConditionName, ...]:
-        """Return the kinds of condition that have a state directory for this member, whether or not they are active."""
+        """Return the kinds of lasting fault, such as ``limit-cpu``, that have a state directory for this member.
+
+        They need not be active any more.
+        """
         folder = self._folder / member
         return tuple(name for name in CONDITION_HANDLERS if (folder / name).exists()) if folder.exists() else ()
 
     def _held(self, spec: MemberSpec, name: ConditionName, processes: tuple[MarkedProcess, ...] | None = None) -> MemberContext:
-        """Build the context for a condition handler. The member's processes are looked up unless they are given."""
+        """Build the member context for the handler of one kind of fault, such as ``limit-cpu``.
+
+        The member's processes are looked up unless they are given.
+        """
         return MemberContext(
             spec=spec,
             marker=self._marker,
@@ -202,12 +215,15 @@ class MemberConditions:
         )
 
     def _state_dir(self, spec: MemberSpec, name: ConditionName) -> Path:
-        """Return the state directory for one kind of condition on one member."""
+        """Return the directory that holds the state of one kind of fault, such as ``limit-cpu``, on one member."""
         return self._folder / spec.name / name
 
     @staticmethod
     def _save_layer(file: Path, call: Impose) -> None:
-        """Record a layer durably, before it is applied. Raises EnvironmentProblem."""
+        """Durably record a request to impose a fault, such as a resource limit, before it is applied.
+
+        Raises EnvironmentProblem.
+        """
         try:
             file.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
             write_durably(file, encode(call))
@@ -217,14 +233,20 @@ class MemberConditions:
 
 
 def _signal_grace_s(call: Impose | Lift, description: EnvironmentDescription) -> float | None:
-    """Return how many seconds a throttled process may take to react to the call's signal, or None if it sends none."""
+    """Return how many seconds a throttled process may take to react to the signal that a fault sends it.
+
+    Returns None unless ``call`` kills, stops or pauses a child process.
+    """
     if not isinstance(call, Impose) or not isinstance(call.condition, ProcessHit):
         return None
     return description.stop_within.seconds / 2 if call.condition.act == "stop" else SIGNAL_GRACE_S
 
 
 def _load_layers(state_dir: Path) -> list[Impose]:
-    """Return the recorded layers, oldest first. An incomplete record is skipped, because it was never applied."""
+    """Load the recorded faults, such as resource limits, from a member's state directory, oldest first.
+
+    An incomplete record is skipped, because its fault was never applied.
+    """
     found = []
     folder = state_dir / _LAYERS
     for file in sorted(folder.iterdir(), key=lambda file: file.stat().st_mtime_ns) if folder.exists() else ():

@@ -34,7 +34,7 @@ _NO_LIMIT: Final[Limits] = {1: {"memory.limit_in_bytes": "-1"}, 2: {"memory.max"
 
 
 class MemoryLimitHandler:
-    """The condition handler that limits a member's memory with a cgroup, as a ``MemoryLimit`` specifies."""
+    """The fault handler that limits a member's memory with a cgroup."""
 
     def __init__(self, tree: CgroupTree | None = None, proc: Path = _PROC) -> None:
         self._tree, self._proc = tree or CgroupTree(), proc
@@ -47,6 +47,7 @@ class MemoryLimitHandler:
         return {}
 
     async def apply(self, member: MemberContext, conditions: Sequence[Condition]) -> None:
+        """Limit a member's memory as the strictest fault in ``conditions`` requires, or remove the limit if there is none."""
         limits = [limit for limit in conditions if isinstance(limit, MemoryLimit)]
         group, usage_file = MemberCgroup(member, "memory"), member.notes / _INITIAL_USAGE_FILE
         if not limits:
@@ -73,6 +74,7 @@ class MemoryLimitHandler:
             group.enter(self._tree, _memory_settings(read_number(group.folder / "memory.usage_in_bytes") + _MIN_LIMIT_BYTES))
 
     async def measure(self, member: MemberContext) -> Mapping[Figure, float] | None:
+        """Measure a member's memory limit, how often it was hit, and the OOM kills. Returns None if there is no limit."""
         folder = MemberCgroup(member, "memory").folder
         if folder is None or not (member.notes / _INITIAL_USAGE_FILE).exists():
             return None
@@ -86,6 +88,7 @@ class MemoryLimitHandler:
         }
 
     def end(self, member: MemberContext) -> Sequence[str]:
+        """Remove the member's memory cgroup at teardown, and return a message if it still exists."""
         left = MemberCgroup(member, "memory").remove()
         return [left] if left else []
 

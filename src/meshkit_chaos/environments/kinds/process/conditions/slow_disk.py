@@ -37,7 +37,7 @@ _STALL_WINDOW_S: Final = 0.01
 
 
 class SlowDiskHandler:
-    """The condition handler that throttles I/O on a member's dedicated disk, as an ``IoLimit`` specifies."""
+    """The fault handler that throttles reads and writes on a member's dedicated disk."""
 
     def __init__(self, tree: CgroupTree | None = None) -> None:
         self._tree = tree or CgroupTree()
@@ -52,6 +52,7 @@ class SlowDiskHandler:
         return {}
 
     async def apply(self, member: MemberContext, conditions: Sequence[Condition]) -> None:
+        """Throttle a member's disk I/O to the strictest limits in ``conditions``. Without any, remove the throttle."""
         limits = [item for item in conditions if isinstance(item, IoLimit)]
         group = self._io_cgroup(member)
         if not limits:
@@ -69,6 +70,7 @@ class SlowDiskHandler:
             (member.notes / _LIMIT_RECORD).write_text(" ".join(map(str, record)), encoding="ascii")
 
     async def measure(self, member: MemberContext) -> Mapping[Figure, float] | None:
+        """Measure a member's disk limits, actual I/O rates and waiting threads. Returns None if it is not throttled."""
         group = self._io_cgroup(member).folder
         size, operations, began, *before = _load_limit_record(member)
         if group is None or not began:
@@ -91,6 +93,7 @@ class SlowDiskHandler:
         }
 
     def end(self, member: MemberContext) -> Sequence[str]:
+        """Remove the member's I/O cgroup at teardown, and return a message if it still exists."""
         left = self._io_cgroup(member).remove()
         return [left] if left else []
 
