@@ -33,7 +33,7 @@ class Node:
             connection.sendall(b"*%d\r\n%s" % (len(words), said))
             return connection.makefile("rb").readline().strip()
 
-    def read_load(self):
+    def check_lease(self):
         asked = time.monotonic()
         try:
             if self.leads:
@@ -75,7 +75,7 @@ def main():
     ended = threading.Event()
     signal.signal(signal.SIGTERM, lambda *_: ended.set())
     while not ended.wait(node.look_s):
-        node.read_load()
+        node.check_lease()
     node.give_back()
 
 

@@ -77,7 +77,7 @@ class BrowserWorld:
         return Site(DataSources(settings=settings, **parts, **shown))
 
     def underway(self) -> tuple[RunInProgress, ...]:
-        return self.watch().read_load().runs
+        return self.watch().poll().runs
 
     def watch(self) -> RunWatcher:
         return RunWatcher(self.runs, SystemClock())

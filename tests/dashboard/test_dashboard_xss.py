@@ -242,7 +242,7 @@ def test_no_text_of_a_record_becomes_markup(turn: int, tmp_path: Path) -> None:
     lines = JournalFollower(tmp_path / "out/runs/leader-killed/001", "k").more()
     assert lines
     watch = RunWatcher(tmp_path, ManualClock(wall_ns=10**30))
-    for message in format_server_sent_events(watch.read_load(), last=None):
+    for message in format_server_sent_events(watch.poll(), last=None):
         assert message.count("\n\n") == 1
         assert message.endswith("\n\n")
 

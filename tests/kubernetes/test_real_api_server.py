@@ -226,7 +226,7 @@ async def test_a_successor_undoes_what_the_lease_tells(plane: ControlPlane, tmp_
         await dead.pull_together(
             (Stop("etcd-2"), Impose(member="etcd-0", condition=CpuLimit(share=0.02), layer="a", lasting=MINUTE)), lasting=MINUTE
         )
-        assert [pod.spec["resources"]["limits"]["cpu"] for pod in (await pods.read_load()).values()] == ["20m", "1"]
+        assert [pod.spec["resources"]["limits"]["cpu"] for pod in (await pods.fetch_pods()).values()] == ["20m", "1"]
         successor = environment_in(tmp_path, namespace=home)
         with pytest.raises(EnvironmentBusy):
             await successor.quiesce()

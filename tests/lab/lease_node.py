@@ -30,7 +30,7 @@ class Terms:
 
     lasting: float
     left: float
-    read_load: float
+    check_every: float
 
 
 class Node:
@@ -44,7 +44,7 @@ class Node:
         self.store = folder / "lease.json"
         self.store.touch()
 
-    def read_load(self) -> dict[str, Any]:
+    def check_lease(self) -> dict[str, Any]:
         """Take, renew or leave the lease, as it stands; and tell it."""
         with self.store.open("r+", encoding="utf-8") as file:
             fcntl.flock(file, fcntl.LOCK_EX)
@@ -84,10 +84,10 @@ class TrustingNode(Node):
     now = staticmethod(time.time)  # noqa: TID251  # the very mistake that is to be seen
     until = 0.0
 
-    def read_load(self) -> dict[str, Any]:
+    def check_lease(self) -> dict[str, Any]:
         if self.until - self.now() > self.terms.left:
             return {}
-        lease = super().read_load()
+        lease = super().check_lease()
         self.until = lease["until"] if lease["holder"] == self.who else 0.0
         return lease
 
@@ -122,13 +122,13 @@ def main() -> None:
     name, port, folder, nodes, lasting, left, look, *wall = sys.argv[1:]
     terms = Terms(float(lasting), float(left), float(look))
     node = (TrustingNode if wall else Node)(name, Path(folder), nodes=int(nodes), terms=terms)
-    node.read_load()
+    node.check_lease()
     server = ThreadingHTTPServer(("127.0.0.1", int(port)), handler(node))
     threading.Thread(target=server.serve_forever, daemon=True).start()
     ended = threading.Event()
     signal.signal(signal.SIGTERM, lambda *_: ended.set())
-    while not ended.wait(node.terms.read_load):
-        node.read_load()
+    while not ended.wait(node.terms.check_every):
+        node.check_lease()
     node.give_back()
 
 

@@ -107,7 +107,7 @@ class Onlooker:
         failed = any(job.slow and job.cluster in there for job in JOBS)
         return {"lenient": 0 if len(there) == CLUSTERS else 2, "strict": 1 if failed else 2}
 
-    def read_load(self) -> None:
+    def poll(self) -> None:
         for policy, before in self.right().items():
             answer = gate(policy)
             assert answer in (before, self.right()[policy]), policy
@@ -143,7 +143,7 @@ def test_nothing_is_lost_or_doubled(tmp_path: Path, monkeypatch: pytest.MonkeyPa
             return re.search(rf"{what}.*retrying", said) is not None
 
         while night.poll() is None and len(history.invocations()) < CLUSTERS // 4:
-            onlooker.read_load()
+            onlooker.poll()
         backup = dumped(url)
         postgres_server.crash(url)
         deadline = time.monotonic() + 300 + AWAY_S
@@ -154,12 +154,12 @@ def test_nothing_is_lost_or_doubled(tmp_path: Path, monkeypatch: pytest.MonkeyPa
         enter(postgres_server.started_again(url))
         back = time.monotonic() + AWAY_S
         while time.monotonic() < back or not waited_for(ARTIFACTS):
-            onlooker.read_load()
+            onlooker.poll()
         away.clear()
         while night.poll() is None:
-            onlooker.read_load()
+            onlooker.poll()
         assert night.returncode == 0, Path("jobs.log").read_text()[-3000:]
-        onlooker.read_load()
+        onlooker.poll()
 
         assert set(onlooker.answers) >= {("lenient", 2), ("lenient", 0), ("strict", 1)}
         assert sorted(one.subject["cluster"] for one in history.invocations()) == sorted(job.cluster for job in JOBS)

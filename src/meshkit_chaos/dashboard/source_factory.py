@@ -63,7 +63,7 @@ def build_sources(
         evidence=serialize_evidence_access(lambda invocation: open_stored_results(history.database, history.store, invocation)),
         logs=lambda invocation: read_logs(history.database, history.store, invocation),
         deliveries=Outbox(history.database).newest,
-        in_progress=(lambda: RunWatcher(runs, clock).read_load().runs) if runs is not None else None,
+        in_progress=(lambda: RunWatcher(runs, clock).poll().runs) if runs is not None else None,
         gate_files=GateFiles(
             overrides=gate.load_overrides_file,
             log=lambda: gate_log.read() if gate_log is not None else None,

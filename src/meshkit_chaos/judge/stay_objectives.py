@@ -43,14 +43,14 @@ _MS = 10**6
 class SampleSpan:
     """The period that one sample of an indicator represents, up to the next sample, and its state.
 
-    ``read_load`` runs from the sample's first request to its last response. If it is None, the state applies to the whole
+    ``sampled`` runs from the sample's first request to its last response. If it is None, the state applies to the whole
     period.
     """
 
     start: int
     end: int
     state: Goodness
-    read_load: tuple[int, int] | None = None
+    sampled: tuple[int, int] | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -434,7 +434,7 @@ def _build_outage(samples: Sequence[SampleSpan], before: SampleSpan | None, afte
     The neighbouring periods ``before`` and ``after`` bound its longest possible extent.
     """
     first, last = samples[0], samples[-1]
-    least = (first.read_load[1] if first.read_load else first.start, last.read_load[0] if last.read_load else last.end)
+    least = (first.sampled[1] if first.sampled else first.start, last.sampled[0] if last.sampled else last.end)
     if least[1] <= least[0]:  # a single sample only shows that it was bad for an instant
         least = (least[1], least[1] + 1)
     return _Outage(
@@ -444,8 +444,8 @@ def _build_outage(samples: Sequence[SampleSpan], before: SampleSpan | None, afte
         unknown=any(cell.state == "unknown" for cell in samples),
         unfinished=after is None,
         most=(
-            before.read_load[0] if before is not None and before.read_load else first.start,
-            after.read_load[1] if after is not None and after.read_load else last.end,
+            before.sampled[0] if before is not None and before.sampled else first.start,
+            after.sampled[1] if after is not None and after.sampled else last.end,
         ),
     )
 

@@ -266,14 +266,14 @@ def test_a_run_goes_on_and_ends(held: History, tmp_path: Path) -> None:
     half = len(whole) // 2
     journal.write_bytes(whole[:half])
     watch = RunWatcher(tmp_path, SystemClock())
-    first = watch.read_load()
+    first = watch.poll()
     assert [run.scenario for run in first.runs] == ["leader-killed"]
-    assert watch.read_load().lines == ()
+    assert watch.poll().lines == ()
     journal.write_bytes(whole)
-    last = watch.read_load()
+    last = watch.poll()
     assert last.runs == ()
     assert [*first.lines, *last.lines] == JournalFollower(journal.parent, "out/runs/leader-killed/001").more()
-    assert RunWatcher(tmp_path, SystemClock()).read_load().lines == ()
+    assert RunWatcher(tmp_path, SystemClock()).poll().lines == ()
     assert hashlib.sha256(journal.read_bytes()).hexdigest() == hashlib.sha256(whole).hexdigest()
 
 
@@ -294,7 +294,7 @@ def test_no_link_is_followed_to_a_run(tmp_path: Path) -> None:
     os.mkfifo(results / "out/runs/a/003/journal.jsonl")
     (results / "out/runs/a/004").mkdir()
     (results / "out/runs/a/004/journal.jsonl").write_bytes(b"\x00\xff not a journal\n" * 10)
-    look = RunWatcher(results, SystemClock()).read_load()
+    look = RunWatcher(results, SystemClock()).poll()
     assert [(run.key, run.phase) for run in look.runs] == [("out/runs/a/004", "the journal is unreadable")]
     assert look.lines == ()
 

@@ -298,7 +298,7 @@ async def _generate_live_events(watcher: RunWatcher, limits: _ConcurrencyLimits)
     last = None
     try:
         while True:
-            update = await to_thread.run_sync(watcher.read_load, limiter=limits.polls)
+            update = await to_thread.run_sync(watcher.poll, limiter=limits.polls)
             for message in format_server_sent_events(update, last=last):
                 yield message
             last = update.runs

@@ -213,7 +213,7 @@ class RunWatcher:
         self._folder, self._clock = folder, clock
         self._followers: dict[str, JournalFollower] = {}
 
-    def read_load(self) -> LiveUpdate:
+    def poll(self) -> LiveUpdate:
         """Read the new journal entries of all recent runs, and return their states and new events.
 
         This never raises. A run whose journal cannot be read reports that in its state.

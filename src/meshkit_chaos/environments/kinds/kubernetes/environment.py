@@ -203,7 +203,7 @@ class KubernetesEnvironment:
                 configuration_digest=pod.state.configuration_digest,
                 metrics=self._specs[member].metrics,
             )
-            for member, pod in (await self.scope.pods.read_load()).items()
+            for member, pod in (await self.scope.pods.fetch_pods()).items()
         )
 
     async def pull(self, call: LeverCall) -> None:
@@ -241,7 +241,7 @@ class KubernetesEnvironment:
             case Stop(drain=True) if (await self.observe())[call.member].up:
                 await drain(call.member, self._description.drain, self.check)
         if isinstance(call, Kill | Stop):
-            self._starts.record_stopping(call.member, (await self.scope.pods.read_load()).get(call.member))
+            self._starts.record_stopping(call.member, (await self.scope.pods.fetch_pods()).get(call.member))
         if isinstance(call, Start):
             self._starts.expect_start(call.member)
         await self._levers.pull(call, max_duration=max_duration, restarts=restarts)

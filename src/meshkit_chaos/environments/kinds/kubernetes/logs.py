@@ -30,7 +30,7 @@ async def collect_pod_logs(scope: ActionContext, into: Path, redactor: Redactor)
     try:
         async with fail_after(_TIMEOUT, "the logs were not read"):
             events = await scope.api.items(EVENTS.path(scope.namespace))
-            for member, pod in (await scope.pods.read_load()).items():
+            for member, pod in (await scope.pods.fetch_pods()).items():
                 path, query = PODS.path(scope.namespace, pod.name), {"container": pod.container, "tailLines": str(_MAX_LINES)}
                 save_file(member, "container.log", await scope.api.log(path, query))
                 save_file(member, "previous.log", await scope.api.log(path, {**query, "previous": "true"}))

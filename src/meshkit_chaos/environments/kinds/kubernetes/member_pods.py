@@ -140,7 +140,7 @@ class WorkloadPods:
         mesh, server = self._mesh, self._api.connection.context.cluster.server
         return f"there is no {mesh.workload_kind} {mesh.workload} in namespace {mesh.namespace} of {server}"
 
-    async def read_load(self) -> dict[str, MemberPod]:
+    async def fetch_pods(self) -> dict[str, MemberPod]:
         """Fetch the current pod of each member from the Kubernetes API. Members without a pod are left out."""
         if not self._selector and await self.fetch_workload() is None:
             if self._mesh.deploy is None:
@@ -150,7 +150,7 @@ class WorkloadPods:
 
     async def require_pod(self, member: str) -> MemberPod:
         """Fetch a member's current pod. Raises EnvironmentProblem if it has none."""
-        if (pod := (await self.read_load()).get(member)) is None:
+        if (pod := (await self.fetch_pods()).get(member)) is None:
             raise EnvironmentProblem(f"{member} has no pod in namespace {self._mesh.namespace}")
         return pod
 

@@ -61,7 +61,7 @@ class PodChecker:
         self, member: str, argv: tuple[str, ...], *, what: str, within: Duration, undoes: bool
     ) -> CommandResult:
         """Run a user-defined command for a member on this machine, after refreshing the list of pods."""
-        await self._pods.read_load()
+        await self._pods.fetch_pods()
         return await self._run_command(
             member, argv, what=what, within=within, ledger=Ledger(folder=self._folder, required=not undoes)
         )

@@ -77,7 +77,7 @@ class PodConnector(HostLocation):
         if pod is None or not pod.address:
             try:
                 with pause_stopwatch(API_SERVER):
-                    pod = (await self._pods.read_load()).get(member)
+                    pod = (await self._pods.fetch_pods()).get(member)
             except EnvironmentProblem as error:
                 report_tool_failure(error.message)
                 raise ConnectionError(error.message) from None

@@ -111,7 +111,7 @@ async def find_running_workload_problems(
         return [pods.missing]
     if reasons := list(find_workload_spec_problems(workload, mesh, needs, count=len(pods.members))):
         return reasons
-    running = (await pods.read_load()).values()
+    running = (await pods.fetch_pods()).values()
     for need, resource in ((ClusterNeed.CPU, "cpu"), (ClusterNeed.MEMORY, "memory")):
         reasons += {
             f"{need.value}: {reason}"

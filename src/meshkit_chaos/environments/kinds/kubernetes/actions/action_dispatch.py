@@ -73,7 +73,7 @@ class PodLevers:
 
     async def observe(self) -> dict[str, MemberState]:
         """Return each member's state, including pauses, network faults and resource limits."""
-        pods = await self._scope.pods.read_load()
+        pods = await self._scope.pods.fetch_pods()
         paused, layers, limits = await asyncio.gather(
             self._pausing.find_paused_members(pods), self._links.layers(pods), self._limits.read_limits(pods)
         )

@@ -118,7 +118,7 @@ class ChaosObjects:
         fault.
         """
         scope, member = self._scope, read_metadata(fault, "member")
-        pods = await scope.pods.read_load()
+        pods = await scope.pods.fetch_pods()
         others_ready = all(other in pods and pods[other].ready for other in scope.pods.members if other != member)
         if (old := pods.get(member)) is None or old.uid != read_metadata(fault, "pod") or not others_ready:
             return False

@@ -39,7 +39,7 @@ class PodStopper:
 
     async def crash(self, member: str, *, max_duration: Duration | None) -> None:
         """Kill a member's container with SIGKILL, and keep it down for up to ``max_duration``, if given."""
-        pod = (await self._scope.pods.read_load()).get(member)
+        pod = (await self._scope.pods.fetch_pods()).get(member)
         if pod is None or not pod.running:
             return
         await self._inject("crash", member, pod, {"action": "container-kill", "containerNames": [pod.container]})
@@ -57,7 +57,7 @@ class PodStopper:
         The setting ``stop_by`` selects deletion, eviction or scaling.
         """
         scope = self._scope
-        pod = (await scope.pods.read_load()).get(member)
+        pod = (await scope.pods.fetch_pods()).get(member)
         if pod is None or not pod.running:
             return
         if scope.mesh.stop_by == "eviction":  # check the disruption budget even if the pod stays

@@ -75,7 +75,7 @@ class PodLinks:
         if reason := chaos_mesh_limitation(call.policy):
             raise EnvironmentProblem(reason)
         await self.unshape(call.member, call.layer)
-        scope, pods = self._scope, await self._scope.pods.read_load()
+        scope, pods = self._scope, await self._scope.pods.fetch_pods()
         receivers = [pods[name].name for name in call.towards if name in pods]
         if call.member not in pods or not receivers:
             raise EnvironmentProblem(f"the links from {call.member} to {', '.join(call.towards)} have no pod at one end")
