@@ -19,8 +19,8 @@ def make_folders(folder: Path, *, mode: int = 0o777) -> None:
     """Create a directory and its missing parents, and sync them to disk. ``mode`` applies to the last one."""
     missing = [path for path in (folder, *folder.absolute().parents) if not path.exists()]
     folder.mkdir(parents=True, exist_ok=True, mode=mode)
-    for made in missing:
-        sync_folder(made.absolute().parent)
+    for created in missing:
+        sync_folder(created.absolute().parent)
 
 
 def sync_folder(folder: Path) -> None:

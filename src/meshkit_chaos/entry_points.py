@@ -27,7 +27,7 @@ def is_installed(group: PluginGroup, name: str) -> bool:
 
 def installed_plugins(group: PluginGroup, *, built_in: Container[str]) -> dict[str, str]:
     """Return the package of each usable plug-in, by name. Logs a warning for a plug-in that has a built-in name."""
-    packages = {name: " and ".join(map(_package, points)) for name, points in sorted(_entry_points(group).items())}
+    packages = {name: " and ".join(map(_describe_package, points)) for name, points in sorted(_entry_points(group).items())}
     for name in (name for name in packages if name in built_in):
         logger.warning(f"warning: the plug-in {name!r} of {packages[name]} is ignored, because that name is built in")
     return {name: package for name, package in packages.items() if name not in built_in}
@@ -40,15 +40,15 @@ def load_plugin(group: PluginGroup, name: str, check: Callable[[Any], T]) -> T:
     """
     first, *others = points = _entry_points(group)[name]
     if others:
-        packages = " and ".join(map(_package, points))
+        packages = " and ".join(map(_describe_package, points))
         raise PluginError(f"the plug-in {name!r} is provided by both {packages}", hint="uninstall all but one of them")
-    logger.debug(f"loading the plug-in {name!r} of {_package(first)} from {first.value}")
+    logger.debug(f"loading the plug-in {name!r} of {_describe_package(first)} from {first.value}")
     try:
         return check(first.load())
     except (Exception, SystemExit) as error:
         logger.debug(f"the plug-in {name!r} failed to load", exc_info=True)
         raise PluginError(
-            f"the plug-in {name!r} of {_package(first)} cannot be loaded: {type(error).__name__}: {error}",
+            f"the plug-in {name!r} of {_describe_package(first)} cannot be loaded: {type(error).__name__}: {error}",
             hint="fix or upgrade that package; --verbose prints the traceback",
         ) from error
 
@@ -64,6 +64,6 @@ def _entry_points(group: PluginGroup) -> dict[str, list[EntryPoint]]:
     return found
 
 
-def _package(point: EntryPoint) -> str:
+def _describe_package(point: EntryPoint) -> str:
     """Return the name and version of the package that declares an entry point, or its import path if unknown."""
     return f"{point.dist.name} {point.dist.version}" if point.dist is not None else point.value

@@ -60,10 +60,10 @@ def without_password(text: str) -> str:
 def git_output(folder: Path, *arguments: str) -> str:
     """Run git and return its output, or an empty string if it fails or is not installed."""
     try:
-        done = run_git(folder, *arguments)
+        process = run_git(folder, *arguments)
     except UsageError:
         return ""
-    return done.stdout.decode("utf-8", "replace").strip() if done.returncode == 0 else ""
+    return process.stdout.decode("utf-8", "replace").strip() if process.returncode == 0 else ""
 
 
 def run_git(folder: Path, *arguments: str) -> subprocess.CompletedProcess[bytes]:

@@ -62,12 +62,12 @@ def load_scenarios_and_environment(
     environment_file = environment or named_environment_file(file, data)
     if environment_file is None:
         raise UsageError(f"{file} does not name an environment", hint="add `environment: FILE` to it, or pass --env FILE")
-    described = load_environment(read_document(environment_file), path=str(environment_file))
-    loaded = load_scenarios(data, path=str(file), environment=described.value)
-    problems = (*described.problems, *loaded.problems)
-    if described.value is None or loaded.value is None:
+    loaded_environment = load_environment(read_document(environment_file), path=str(environment_file))
+    loaded = load_scenarios(data, path=str(file), environment=loaded_environment.value)
+    problems = (*loaded_environment.problems, *loaded.problems)
+    if loaded_environment.value is None or loaded.value is None:
         raise build_document_error(problems, {str(environment_file): read_document(environment_file), str(file): data})
-    return loaded.value, described.value, problems
+    return loaded.value, loaded_environment.value, problems
 
 
 def load_checked_scenarios(file: Path) -> ScenarioFile:

@@ -54,8 +54,8 @@ class Silent:
         self.lines: list[tuple[str, bool, int, int]] = []
 
     def on_failure_rate(self, failures: int, runs: int, test: SequentialTest | None) -> None: ...
-    def on_decision(self, what: str, kept: bool, failures: int, runs: int) -> None:
-        self.lines.append((what, kept, failures, runs))
+    def on_decision(self, description: str, kept: bool, failures: int, runs: int) -> None:
+        self.lines.append((description, kept, failures, runs))
 
 
 def search(attempt: Callable[[Scenario], bool], again: Callable[[Scenario], bool] | None = None, **rest: int) -> ShrinkOutcome:

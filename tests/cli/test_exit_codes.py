@@ -396,9 +396,9 @@ AFTER_THE_RUNS = [
     ("execution.reports.read_results", break_down),
     ("execution.reports.read_results", interrupt),
     ("cli.run.print_verdict", break_down),
-    ("campaign.campaign.judge", break_down),
-    ("campaign.campaign.judge", interrupt),
-    ("campaign.campaign.build_invocation_verdict", break_down),
+    ("campaign.scenario_loop.judge", break_down),
+    ("campaign.scenario_loop.judge", interrupt),
+    ("campaign.scenario_loop.build_invocation_verdict", break_down),
     ("execution.progress.ProgressReporter.on_verdict", break_down),
 ]
 

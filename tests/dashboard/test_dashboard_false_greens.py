@@ -120,7 +120,7 @@ def test_an_environment_that_is_not_clean_is_told_first(state: EnvironmentName, 
     made = sources(result("inconclusive", runs=(left,), environment=state, invocation="I9", modules=("m",)))
     assert said in shown(made, path)[:200]
     assert "meshkit-chaos recover" in shown(made, path)
-    assert paths.relative(paths.invocation_page("I9"), here=path) in (Site(made).page(path) or "")
+    assert paths.relative(paths.invocation_page("I9"), page_path=path) in (Site(made).page(path) or "")
 
 
 def test_an_environment_that_was_put_right_is_not_told() -> None:

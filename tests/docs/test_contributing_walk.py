@@ -15,7 +15,7 @@ from documentation import ROOT, Page
 OWNERS_PAGE = """
 from gate_worlds import NOW, history, result
 from meshkit_chaos.clock import ManualClock
-from meshkit_chaos.dashboard.site import Site
+from meshkit_chaos.dashboard.page_router import Site
 from meshkit_chaos.dashboard.data_sources import DashboardSettings, DataSources
 
 held, settings = history(result("pass", owner="team-a")), DashboardSettings(project="m")
@@ -35,7 +35,7 @@ from pathlib import Path
 from chat_world import action, opened
 from served import Faulty, served
 from meshkit_chaos.notify.routes_loader import load_routing
-from meshkit_chaos.measure.loopback_server import HttpResponse
+from meshkit_chaos.measure.loopback_http_server import HttpResponse
 
 async def taken(request):
     return HttpResponse()

@@ -15,14 +15,14 @@ from test_docs_run import play
 
 from meshkit_chaos.dashboard.shared import paths
 from meshkit_chaos.demo_history.simulated_nights import (
-    CREEP,
+    FLAKY_BUILD,
+    GRADUAL_CHANGE_BUILD,
     MISSING_NIGHTS,
     NIGHT_COUNT,
-    OFTEN,
     OVERRIDE_NIGHT,
     REJECTION_NIGHT,
     SPLIT_BRAINS,
-    STEP,
+    STEP_CHANGE_BUILD,
     fake_commit_hash,
     list_nights,
 )
@@ -95,7 +95,7 @@ def test_every_line_that_is_quoted_is_on_its_page(site: Path) -> None:
 def test_the_nights_that_are_told_of_are_those_that_were_planted(site: Path) -> None:
     """The page tells of nights by how long ago they were, and of builds by their commits."""
     text = WALK.text
-    for number in (STEP, CREEP, OFTEN, OVERRIDE_NIGHT):
+    for number in (STEP_CHANGE_BUILD, GRADUAL_CHANGE_BUILD, FLAKY_BUILD, OVERRIDE_NIGHT):
         assert f"{NIGHT_COUNT - 1 - number} nights before the newest" in text, number
         assert fake_commit_hash(number)[:7] in text, number
     assert f"{len(MISSING_NIGHTS)} nights" in text

@@ -14,7 +14,7 @@ from meshkit_chaos.errors import CannotRun
 KILLED_WHILE_REMOVING = """
 import os, signal, sys
 from pathlib import Path
-from meshkit_chaos.environments.kinds.process.data_folder import create_data_folder, remove_data_folder
+from meshkit_chaos.environments.kinds.process.data_directory import create_data_folder, remove_data_folder
 
 def kill_me_at(number):
     seen = 0

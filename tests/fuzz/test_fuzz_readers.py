@@ -256,6 +256,9 @@ class Says:
     async def request(self, method: str, path: str, **_: object) -> bytes:
         return self.answer
 
+    def sanitize(self, text: str) -> str:
+        return text
+
     def sanitize_all(self, texts: list[str]) -> tuple[str, ...]:
         return tuple(texts)
 

@@ -299,3 +299,36 @@ def test_the_advice_names_a_changed_script_of_a_new_scenario(tmp_path, monkeypat
     pushed()
     item = next(one for one in decision(build)["items"] if one["scenario"] == "new")
     assert (changed in item["remedy"], changed in item["commands"][0]) == (changed == "ctl.sh", False)
+
+
+@pytest.mark.parametrize("branch", ["release/1.0", "feature"])
+@pytest.mark.parametrize("how", ["edited", "moved", "copied"])
+@pytest.mark.parametrize(("own", "after_advice"), [(SLOW, {"a": "failed"}), (FAST, {})])
+def test_a_branch_cannot_pass_by_naming_an_easier_environment_file(tmp_path, monkeypatch, branch, how, own, after_advice):
+    """The advice runs the build with its version of the environment file that main names."""
+    start(tmp_path, monkeypatch)
+    Path("mesh.yaml").write_text(MESH % own)
+    Path("dev.yaml").write_text((MESH % FAST).replace("rejoin: 200ms", "rejoin: 100ms"))
+    pushed()
+    git("checkout", "-q", "-b", branch)
+    file = "chaos-scenarios.yaml" if how == "edited" else "other.yaml"
+    text = Path("chaos-scenarios.yaml").read_text()
+    if how == "moved":
+        git("rm", "-q", "chaos-scenarios.yaml")
+    Path(file).write_text(text.replace("mesh.yaml", "dev.yaml"))
+    build = pushed()
+    imported_run("--file", file, branch=branch)
+    assert blocking(build) == {"a": "other-subject"}
+    follow(build)
+    assert blocking(build) == after_advice
+
+
+def test_a_branch_may_name_a_copy_of_the_environment_file(tmp_path, monkeypatch):
+    """The settings are the same, so the pass tested the build."""
+    start(tmp_path, monkeypatch)
+    git("checkout", "-q", "-b", "feature")
+    Path("copy.yaml").write_text(MESH % FAST)
+    edit("chaos-scenarios.yaml", "mesh.yaml", "copy.yaml")
+    build = pushed()
+    imported_run(branch="feature")
+    assert blocking(build) == {}

@@ -178,9 +178,9 @@ def test_a_checkouts_token_is_handed_on(tmp_path: Path, monkeypatch: pytest.Monk
     monkeypatch.chdir(tmp_path / "work")
     with open_remote_store("git:origin") as shelf:
         assert isinstance(shelf, GitBranchStore)
-        told = shelf._git.word("config", "--get-all", "http.https://example.org/.extraheader")
+        told = shelf._git.run_for_text("config", "--get-all", "http.https://example.org/.extraheader")
         assert told == golden
-        assert shelf._git.word("config", "remote.there.url") == "https://example.org/mesh.git"
+        assert shelf._git.run_for_text("config", "remote.there.url") == "https://example.org/mesh.git"
         written = [path for path in shelf._scratch.rglob("*") if path.is_file() and b"c2VjcmV0" in path.read_bytes()]
         assert written == []
 

@@ -27,7 +27,7 @@ from pathlib import Path
 from meshkit_chaos.input_files import load_scenarios_and_environment
 from meshkit_chaos.clock import SystemClock, boot_id, ulid
 from meshkit_chaos.plan import capabilities_of
-from meshkit_chaos.environments.processes import MARKER_VARIABLE
+from meshkit_chaos.environments.marked_processes import MARKER_VARIABLE
 from meshkit_chaos.journal import events as ev
 from meshkit_chaos.journal.store import Journal
 from meshkit_chaos.plan import make_plan
@@ -245,7 +245,7 @@ class Pulse:
         """Look so many times; whether it was silent for too long at the last of them."""
         for _ in range(looks):
             self.now += every
-            missing = self.signs.missing(self.now)
+            missing = self.signs.is_overdue(self.now)
         return missing
 
     def show_life(self) -> None:

@@ -160,7 +160,7 @@ def watch(
             metrics=tuple(name for one in queries for name in one.metric_names),
         )
         chosen = api or PrometheusApi(ServerSession(way, clock), flavour=described.flavour)
-        source = ExternalSource(chosen, asked, clock=clock, on_round=witness.on_round, note=witness.notes.append)
+        source = ExternalSource(chosen, asked, clock=clock, on_round=witness.on_round, on_event=witness.notes.append)
         async with way.client, asyncio.TaskGroup() as group:
             group.create_task(mesh.scrape_for(seconds + 1))
             task = group.create_task(source.run())

@@ -138,7 +138,7 @@ def watched(past: Past, url: str, client: httpx2.Client) -> Witness:
         whole = SourceWindow(start=began(past) - APART // 4, end=began(past) + APART // 2)
         real = PrometheusApi(ServerSession(way, clock), flavour="prometheus")
         api = _AsItHappened(real, lambda: began(past) + loop.monotonic_ns(), whole)
-        source = ExternalSource(api, asked, clock=clock, on_round=witness.on_round, note=witness.notes.append)
+        source = ExternalSource(api, asked, clock=clock, on_round=witness.on_round, on_event=witness.notes.append)
         async with way.client, asyncio.TaskGroup() as group:
             task = group.create_task(source.run())
             await asyncio.sleep((past.ended + described.sample_lag.ns) / SECOND)

@@ -321,7 +321,7 @@ def test_members_that_look_alike_to_the_source_are_refused(tmp_path: Path, golde
     connection = ServerConnection(external=external(), label_values={"a": "same", "b": "same"}, folder=tmp_path, clock=clock)
 
     async def main() -> None:
-        async with connection.open([], on_round=lambda *_: None, note=lambda _: None):
+        async with connection.open([], on_round=lambda *_: None, on_event=lambda _: None):
             pass
 
     with pytest.raises(CannotRun) as raised:

@@ -73,7 +73,7 @@ async def watched(
         )
         await everybody.wait()  # a server takes seconds to take its targets up
         await asyncio.sleep(Duration.parse(every).seconds * 2)
-        async with connection.open([QUERY], on_round=witness.on_round, note=witness.notes.append) as source:
+        async with connection.open([QUERY], on_round=witness.on_round, on_event=witness.notes.append) as source:
             task = asyncio.create_task(source.run())
             await asyncio.sleep(seconds / 2)
             lost.append(clock.monotonic_ns())

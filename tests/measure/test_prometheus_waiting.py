@@ -210,6 +210,6 @@ def test_what_a_slow_server_tells_later_was_in_time(state: Literal["good", "bad"
 
     async def wait() -> bool:
         loop.call_later(14, answer)  # the step waits for 4 s, and the usual lag is 7 s
-        return (await sight.until("one-leader", state, after=0, within=Duration(4 * S)))[0]
+        return (await sight.wait_for_state("one-leader", state, after=0, within=Duration(4 * S)))[0]
 
     assert run_virtually(loop, wait()) is met

@@ -72,7 +72,7 @@ def with_lab(shared_lab: Lab) -> WithLab[T]:
     """Do something with a lab without layers. A test that may leave packets under way takes a new one."""
 
     async def unshaped(work: Callable[[Lab], Awaitable[T]]) -> T:
-        for member, layers in (await shared_lab.layer_counts()).items():
+        for member, layers in (await shared_lab.active_layers()).items():
             for layer in layers:
                 await shared_lab.change(Unshape(member=member, layer=layer))
         return await work(shared_lab)

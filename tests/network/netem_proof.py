@@ -83,7 +83,7 @@ def test_every_policy_acts_and_is_lifted(tmp_path: Path) -> None:
             await lab.change(shape(cut=True, only="udp", lasting="3s"))
             assert await arriving(lab, 50) == 0
             await asyncio.sleep(3)
-            assert await lab.layer_counts() == {}
+            assert await lab.active_layers() == {}
             assert await arriving(lab, 50) == 50
 
     asyncio.run(work())
@@ -96,6 +96,6 @@ def test_what_netem_is_not_asked_for_is_refused(tmp_path: Path) -> None:
         async with netem(tmp_path) as lab:
             with pytest.raises(EnvironmentProblem, match="userspace"):
                 await lab.change(shape(loss=Ratio(0.1), loss_burst=3))
-            assert await lab.layer_counts() == {}
+            assert await lab.active_layers() == {}
 
     asyncio.run(work())

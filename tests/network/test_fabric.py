@@ -48,7 +48,7 @@ def test_layers_add_up() -> None:
     assert fabric.next_event_at() == 15 * MS
     assert fabric.pop_due(15 * MS - 1) == []
     assert fabric.pop_due(15 * MS) == [("b", ONE)]
-    counts = fabric.layer_counts(20 * MS)["a"]
+    counts = fabric.active_layers(20 * MS)["a"]
     assert [counts[name].delayed for name in ("x", "y")] == [1, 1]
 
 
@@ -58,10 +58,10 @@ def test_the_same_layer_again_is_no_other_layer() -> None:
     fabric.change(shape(slow(10), lasting=S), 0)
     fabric.send(("a", "b"), ONE, 0)
     fabric.change(shape(slow(10), lasting=S), S // 2)
-    assert fabric.layer_counts(S)["a"]["x"].seen == 1
-    assert fabric.layer_counts(S + S // 2) == {}
+    assert fabric.active_layers(S)["a"]["x"].seen == 1
+    assert fabric.active_layers(S + S // 2) == {}
     fabric.change(shape(LinkPolicy(cut=True), lasting=S), S // 2)
-    assert fabric.layer_counts(S)["a"]["x"] == PacketCounts(
+    assert fabric.active_layers(S)["a"]["x"] == PacketCounts(
         seen=0, dropped=0, delayed=0, duplicated=0, reordered=0, corrupted=0
     )
     assert fabric.send(("a", "b"), ONE, S // 2) == []
@@ -75,7 +75,7 @@ def test_a_layer_ends_by_itself() -> None:
     assert fabric.send(("a", "b"), ONE, S - 1) == []
     fabric.pop_due(S)
     assert fabric.send(("a", "b"), ONE, S) == [ONE]
-    assert fabric.layer_counts(S) == {}
+    assert fabric.active_layers(S) == {}
     assert fabric.next_event_at() is None
 
 
@@ -132,7 +132,7 @@ def test_what_is_under_way_when_a_link_is_cut_never_arrives() -> None:
     fabric.send(("a", "b"), ONE, 0)
     fabric.change(shape(LinkPolicy(cut=True), layer="cut"), 10 * MS)
     assert fabric.pop_due(S) == []
-    assert fabric.layer_counts(S)["a"]["cut"].dropped == 1
+    assert fabric.active_layers(S)["a"]["cut"].dropped == 1
 
 
 def test_what_is_held_is_bounded(monkeypatch: object) -> None:
@@ -143,7 +143,7 @@ def test_what_is_held_is_bounded(monkeypatch: object) -> None:
     count = fabric_module.MAX_HELD_BYTES // len(big)
     for _ in range(count + 10):
         fabric.send(("a", "b"), big, 0)
-    assert fabric.layer_counts(1)["a"]["x"].dropped == 10
+    assert fabric.active_layers(1)["a"]["x"].dropped == 10
 
 
 @pytest.mark.parametrize("in_order", [True, False])
@@ -227,5 +227,5 @@ def test_whatever_is_done_all_ends_well(acts: list[Shape | Unshape | tuple[str, 
         assert at >= now or fabric.pop_due(now) is not None
         now = max(now, at)
         fabric.pop_due(now)
-    assert fabric.layer_counts(now) == {}
+    assert fabric.active_layers(now) == {}
     assert all(fabric.send((one, other), ONE, now) == [ONE] for one in NAMES for other in NAMES)

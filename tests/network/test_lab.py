@@ -127,7 +127,7 @@ async def soonest(lab: IsolatedNetwork) -> float:
 
 
 async def counts(lab: IsolatedNetwork, layer: str = "x", member: str = "a") -> PacketCounts:
-    return (await lab.layer_counts())[member][layer]
+    return (await lab.active_layers())[member][layer]
 
 
 def test_packets_pass_in_order_and_soon(with_lab: WithLab) -> None:
@@ -151,7 +151,7 @@ def test_a_cut_lets_no_packet_through_and_ends_by_itself(with_lab: WithLab) -> N
         counted = await counts(lab)
         await asyncio.sleep(1.5)
         after = len(await sent(lab, 20, all_come=True))
-        return during, other_way, counted, await lab.layer_counts(), after
+        return during, other_way, counted, await lab.active_layers(), after
 
     during, other_way, counted, in_force, after = with_lab(work)
     assert (during, other_way, after) == (0, 5, 20)
@@ -372,7 +372,7 @@ def test_nonsense_is_refused_and_harms_nobody(with_lab: WithLab) -> None:
                 stranger.connect(str(lab.control))
                 if data:
                     stranger.send(data)
-        assert await lab.layer_counts() == {}
+        assert await lab.active_layers() == {}
 
     with_lab(work)
 
@@ -384,7 +384,7 @@ def test_a_caller_who_says_nothing_holds_nothing_up(with_lab: WithLab) -> None:
         silent = [socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET) for _ in range(300)]
         for one in silent:
             one.connect(str(lab.control))
-            await lab.layer_counts()
+            await lab.active_layers()
         arrived = len(await sent(lab, 20, all_come=True))
         silent[0].settimeout(2)
         hung_up = silent[0].recv(100)

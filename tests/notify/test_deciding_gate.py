@@ -176,13 +176,30 @@ def test_a_nightly_that_did_not_come_is_told_once(golden) -> None:
         assert all(one.loud and one.message.tone == "unsure" for one in actions)
     assert [one.occasion for one in world.sent()] == ["nightly-missing", "nightly-missing"]
     assert world.sent()[0].message.lead == golden
-    assert [one.not_before > NOW for one in watched(world, reader, now=NOW + DAY)] == [True, True]
+    assert watched(world, reader, now=NOW + DAY) == ()
     again = result("fail", hours=-43)
     reader.add(history(again).invocations()[0], [again])
     actions = watched(world, reader, now=NOW + 2 * DAY)
     assert [(one.occasion, one.message.tone) for one in actions if one.channel == "chat"] == [("recovered", "neutral")]
     assert not any(one.state == "pending" for one in world.told)
     assert watched(world, reader, now=NOW + 2 * DAY) == ()
+
+
+def test_a_missing_nightly_run_gets_a_reminder_only_when_one_is_due():
+    """Nothing waits in the outbox, so no reminder can go out after the runs have resumed."""
+    world, reader = World(), history(result("pass", hours=30))
+    days = [occasions(watched(world, reader, now=NOW + day * DAY)) for day in range(9)]
+    assert days == [["nightly-missing"], *[[]] * 6, ["still-failing"], []]
+
+
+@pytest.mark.parametrize(("branch", "expected"), [("main", ["nightly-missing"]), ("feature", [])])
+def test_a_second_outage_is_reported_although_no_watch_saw_the_recovery(branch, expected):
+    """A nightly run between two missing ones makes the second one news."""
+    world, reader = World(), history(result("pass", hours=30))
+    watched(world, reader, now=NOW)
+    between = result("pass", hours=-19, invocation="between", subject={"branch": branch})
+    reader.add(history(between).invocations()[0], [between])
+    assert occasions(watched(world, reader, now=NOW + 2 * DAY)) == expected
 
 
 def test_a_nightly_that_is_still_missing_says_so(golden) -> None:

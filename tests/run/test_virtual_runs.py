@@ -199,7 +199,7 @@ def test_a_fault_holds_its_members_from_its_intent_on(tmp_path: Path) -> None:
 
     def look(entry: ev.Entry) -> None:
         if isinstance(entry.event, ev.FaultIntended):
-            asyncio.get_running_loop().call_soon(lambda: held.append(engine._held()))
+            asyncio.get_running_loop().call_soon(lambda: held.append(engine._expected_unavailable()))
             loop._ready.rotate(1)  # type: ignore[attr-defined]  # as a look that was about to go on already would be
 
     with Journal.create(tmp_path / "run", clock) as journal:

@@ -16,7 +16,7 @@ from pathlib import Path
 import httpx2
 
 from meshkit_chaos.campaign.scenario_loop import Campaign, run_campaign
-from meshkit_chaos.campaign.scenario_loop import RunRequest as RunOf
+from meshkit_chaos.campaign.scenario_loop import RunRequest as ScheduledRun
 from meshkit_chaos.cli.verdict_output import print_verdict
 from meshkit_chaos.clock import Clock, ManualClock
 from meshkit_chaos.environments.kinds.simulated.environment import Misbehaviour, SimulatedEnvironment
@@ -148,7 +148,7 @@ class Staged:
         """Since the run began, as ``pages`` is told."""
         return self.mesh_time - self.began
 
-    def execute(self, plan: Plan, run: RunOf) -> None:
+    def execute(self, plan: Plan, run: ScheduledRun) -> None:
         """Run a plan in virtual time, in place of whatever a command would have run it on."""
         self.loop = VirtualTimeLoop()
         self.began = self.loop.time()
@@ -242,7 +242,7 @@ def run_virtual(
     """Run the first scenario of a document once, and judge it."""
     plan = plan_of(text, environment=environment, seed=seed)
     staged = staged or Staged()
-    staged.execute(plan, RunOf(run=RUN, folder=folder, repeat=1, subject={"version": "1"}))
+    staged.execute(plan, ScheduledRun(run=RUN, folder=folder, repeat=1, subject={"version": "1"}))
     record = read_record(folder)
     return Ran(folder=folder, plan=plan, record=record, verdict=judge(record), staged=staged)
 
@@ -259,7 +259,7 @@ class Silent:
     def on_verdict(self, verdict: Verdict) -> None:
         self.told.append(f"judged {verdict.scenario} {verdict.verdict}")
 
-    def refused(self, scenario: Scenario, reason: str) -> None:
+    def on_rejected(self, scenario: Scenario, reason: str) -> None:
         self.told.append(f"refused {scenario.id}: {reason}")
 
 

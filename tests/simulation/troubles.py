@@ -157,7 +157,7 @@ class TroubledMesh(SimulatedEnvironment):
         """What is true now."""
         now = self._virtual.monotonic_ns()
         return {
-            name: (member.up, member.paused, self.mesh.links.layer_counts(name, now))
+            name: (member.up, member.paused, self.mesh.links.active_layers(name, now))
             for name, member in self.mesh.members.items()
         }
 

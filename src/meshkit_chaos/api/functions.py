@@ -73,19 +73,19 @@ def run(
     _check_range("repeat", repeat, 1, MAX_REPEAT)
     target = TargetOptions(
         file=Path(file),
-        environment=environment.id if isinstance(environment, Environment) else _text(environment),
-        variables=_strings(variables),
+        environment=environment.id if isinstance(environment, Environment) else _optional_str(environment),
+        variables=_stringify_values(variables),
         allow_commands=allow_commands,
-        wait=_duration("wait", wait),
-        history=_history(history),
+        wait=_parse_duration_argument("wait", wait),
+        history=_resolve_history_location(history),
     )
     options = RunOptions(
         selection=scenarios,
         tags=(tags,) if isinstance(tags, str) else tuple(tags),
         seed=choose_seed(seed, None),
         repeat=repeat,
-        subject=pin_subject(_strings(subject), Path()) if subject else {},
-        out=_path(out),
+        subject=pin_subject(_stringify_values(subject), Path()) if subject else {},
+        out=_optional_path(out),
     )
     with Worker(run_job, target, options) as worker:
         return worker.receive(Result, cancel=cancel)
@@ -117,7 +117,7 @@ def start_environment(
     If the file describes a system that is already running (an attached environment), that system is only registered. Raises
     EnvironmentDirty if something could not be torn down.
     """
-    with Worker(hold_environment, Path(file), _strings(variables), allow_commands) as worker:
+    with Worker(hold_environment, Path(file), _stringify_values(variables), allow_commands) as worker:
         yield worker.receive(Environment)
 
 
@@ -141,33 +141,33 @@ def check_gate(
     files = [binaries] if isinstance(binaries, str | os.PathLike) else binaries
     gate = Gate(
         policy_ref=policy_ref,
-        overrides=_path(overrides),
+        overrides=_optional_path(overrides),
         overrides_ref=overrides_ref,
-        signers=_path(allowed_signers),
-        log=_path(log or os.environ.get("MESHKIT_CHAOS_GATE_LOG") or None),
+        signers=_optional_path(allowed_signers),
+        log=_optional_path(log or os.environ.get("MESHKIT_CHAOS_GATE_LOG") or None),
     )
-    build = Subject(pairs=_strings(subject), members={}, digests=tuple(file_sha256(Path(file)) for file in files))
-    store = _text(artifacts) or os.environ.get("MESHKIT_CHAOS_ARTIFACTS") or None
+    build = Subject(pairs=_stringify_values(subject), members={}, digests=tuple(file_sha256(Path(file)) for file in files))
+    store = _optional_str(artifacts) or os.environ.get("MESHKIT_CHAOS_ARTIFACTS") or None
     rules = read_policy(Path(policy), policy_ref)
-    return to_gate_decision(check_release(gate, rules, build, history=_history(history), artifacts=store))
+    return to_gate_decision(check_release(gate, rules, build, history=_resolve_history_location(history), artifacts=store))
 
 
-def _history(location: StrPath | None) -> str:
+def _resolve_history_location(location: StrPath | None) -> str:
     """Return the location of the run history: the given one, else that in the environment variable, else the default."""
-    return _text(location) or os.environ.get(HISTORY_VARIABLE) or DEFAULT_HISTORY
+    return _optional_str(location) or os.environ.get(HISTORY_VARIABLE) or DEFAULT_HISTORY
 
 
-def _text(path: StrPath | None) -> str | None:
+def _optional_str(path: StrPath | None) -> str | None:
     """Convert a path to a string, passing None through."""
     return None if path is None else os.fspath(path)
 
 
-def _path(path: StrPath | None) -> Path | None:
+def _optional_path(path: StrPath | None) -> Path | None:
     """Convert a path-like value to a ``Path``, passing None through."""
     return None if path is None else Path(path)
 
 
-def _strings(values: object) -> dict[str, str]:
+def _stringify_values(values: object) -> dict[str, str]:
     """Return the ``subject`` or ``variables`` argument with its values as text. Raises UsageError."""
     if not isinstance(values, Mapping | None):
         raise UsageError(f"got {values!r}; expected a dictionary", hint='write it as {"NAME": "VALUE"}')
@@ -182,7 +182,7 @@ def _check_range(name: str, value: object, low: int, high: int) -> None:
         raise UsageError(f"{name} is {value!r}; expected a whole number from {low} to {high}")
 
 
-def _duration(name: str, text: str) -> Duration:
+def _parse_duration_argument(name: str, text: str) -> Duration:
     """Parse the text of the API argument ``name`` as a duration, such as "5s". Raises UsageError if it is invalid."""
     try:
         return Duration.parse(str(text))

@@ -39,19 +39,19 @@ def hold_environment(caller: Caller, file: Path, variables: dict[str, str], allo
     The function starts the environment, sends its addresses to the caller, and tears it down afterwards. A system that is
     already running is only registered.
     """
-    described = load_environment_file(file)
-    names = tuple(member.name for member in described.members)
-    if not is_deployed(described):
+    description = load_environment_file(file)
+    names = tuple(member.name for member in description.members)
+    if not is_deployed(description):
         # The id must be the name: the lock and the dirty mark that protect the system are stored under it.
         attach_environment(
-            described, variables, environment_id=described.name, allow_commands=allow_commands, wait=ZERO_DURATION
+            description, variables, environment_id=description.name, allow_commands=allow_commands, wait=ZERO_DURATION
         )
-        caller.send(Environment(id=described.name, members=names, addresses={}))
+        caller.send(Environment(id=description.name, members=names, addresses={}))
         return
-    environment_id = f"{described.name[:40]}-{ulid(SystemClock())[-8:].lower()}"
+    environment_id = f"{description.name[:40]}-{ulid(SystemClock())[-8:].lower()}"
     try:
         members, addresses = deploy_persistent(
-            described, environment_id, variables=variables, built=None, allow_commands=allow_commands
+            description, environment_id, variables=variables, built=None, allow_commands=allow_commands
         )
         caller.send(Environment(id=environment_id, members=names or tuple(members), addresses=addresses))
         caller.wait_until_done()

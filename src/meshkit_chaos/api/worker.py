@@ -45,11 +45,11 @@ class Worker:
     """
 
     def __init__(self, job: Callable[..., None], *arguments: object) -> None:
-        self._connection, other = Pipe()
-        with other:
-            command = (*_COMMAND, str(other.fileno()), str(os.getpid()))
+        self._connection, worker_end = Pipe()
+        with worker_end:
+            command = (*_COMMAND, str(worker_end.fileno()), str(os.getpid()))
             self._process = subprocess.Popen(
-                command, stdin=subprocess.DEVNULL, pass_fds=[other.fileno()], start_new_session=True
+                command, stdin=subprocess.DEVNULL, pass_fds=[worker_end.fileno()], start_new_session=True
             )
         self._connection.send((logger.getEffectiveLevel(), job, arguments))
         self._answered = False
@@ -57,12 +57,12 @@ class Worker:
     def __enter__(self) -> Self:
         return self
 
-    def receive(self, kind: type[T], *, cancel: threading.Event | None = None) -> T:
+    def receive(self, expected_type: type[T], *, cancel: threading.Event | None = None) -> T:
         """Return the job's value, logging its messages meanwhile. Raises the job's exception.
 
         Once ``cancel`` is set, the job gets SIGTERM.
         """
-        value = self._next(cancel)
+        value = self._receive_next(cancel)
         if value is None:
             raise CannotRun(
                 f"the meshkit-chaos worker process ended unexpectedly, with status {self._process.wait()}",
@@ -70,7 +70,7 @@ class Worker:
             )
         if isinstance(value, Exception):
             raise value
-        assert isinstance(value, kind)
+        assert isinstance(value, expected_type)
         self._answered = True
         return value
 
@@ -84,12 +84,12 @@ class Worker:
                 self._process.terminate()
             with contextlib.suppress(OSError):
                 self._connection.send(None)
-            late = [message for message in iter(self._next, None) if isinstance(message, Exception)]
+            late = [message for message in iter(self._receive_next, None) if isinstance(message, Exception)]
         self._process.wait()
         if late and self._answered:
             raise late[0]
 
-    def _next(self, cancel: threading.Event | None = None) -> object:
+    def _receive_next(self, cancel: threading.Event | None = None) -> object:
         """Return the next value or exception from the worker, or None once it has exited."""
         while True:
             try:
@@ -157,10 +157,10 @@ def serve(descriptor: int, caller_pid: int) -> None:
         caller.send(CannotRun("the meshkit-chaos worker process was interrupted"))
     except Exception as error:  # noqa: BLE001  # it is raised again in the caller
         signal.signal(signal.SIGTERM, signal.SIG_IGN)  # the caller answers an error with this signal
-        caller.send(_transferable(error))
+        caller.send(_make_transferable(error))
 
 
-def _transferable(error: Exception) -> Exception:
+def _make_transferable(error: Exception) -> Exception:
     """Return the error without secrets, in a form that can be pickled."""
     if isinstance(error, ChaosError):
         error.message, error.hint = redact(error.message), redact(error.hint)

@@ -63,11 +63,11 @@ def find_pack(name: str) -> Pack:
     known = {pack.name: pack for pack in list_packs()}
     if name in known:
         return known[name]
-    near = difflib.get_close_matches(name.lower(), known, n=1)
+    close_matches = difflib.get_close_matches(name.lower(), known, n=1)
     available = "\n".join(f"  {pack.name}: {pack.about}" for pack in known.values())
     hint = (
-        f"did you mean {near[0]}?"
-        if near
+        f"did you mean {close_matches[0]}?"
+        if close_matches
         else "describe your system yourself; `meshkit-chaos init` writes an example environment"
     )
     raise UsageError(f"there is no pack named {name!r}; available packs:\n{available}", hint=hint)

@@ -69,24 +69,24 @@ def find_failed_night(
     return next(iter(nights), None)
 
 
-def run_bisect(options: CommitOptions, search: BisectOptions, night: RecordedFailure | None) -> BisectResult:
+def run_bisect(options: CommitOptions, search: BisectOptions, failure: RecordedFailure | None) -> BisectResult:
     """Search for the commit that made a scenario fail, resuming an earlier search, and write the result files.
 
     ``failure`` is a failed nightly run from the history, which provides defaults such as the good and the bad commit.
     """
     from meshkit_chaos.bisect.html_report import render_bisect_page  # noqa: PLC0415  # start-up time
 
-    good_ref = search.good or (night.good if night else "")
+    good_ref = search.good or (failure.good if failure else "")
     if not good_ref:
         raise UsageError(
             "the history has no earlier commit on which the scenario always passed", hint="specify one with --good"
         )
     repository = options.repository()
-    good, bad = repository.commit(good_ref), repository.commit(search.bad or (night.bad if night else "HEAD"))
+    good, bad = repository.commit(good_ref), repository.commit(search.bad or (failure.bad if failure else "HEAD"))
     history = repository.load_range(good, bad)
     with open_commit_runner(options, repository, documents_of=bad) as runner:
-        scenario = _select_scenario(runner, night.failed.scenario if night else search.name)
-        settings = _build_search_settings(scenario, search, night)
+        scenario = _select_scenario(runner, failure.failed.scenario if failure else search.name)
+        settings = _build_search_settings(scenario, search, failure)
         runner.check_permitted([scenario])
         question = (bad.id, scenario.id, runner.scenarios.digest, runner.environment.digest, sorted(options.variables.items()))
         log = TrialStore(options.out / "trials", question=question, commits=history.position)
@@ -110,9 +110,9 @@ def run_bisect(options: CommitOptions, search: BisectOptions, night: RecordedFai
         except KeyboardInterrupt:
             stopped = "The search was interrupted."
         edits = repository.commits_touching(good, bad, runner.documents)
-        branch = night.failed.subject.get("branch", "") if night else ""
+        branch = failure.failed.subject.get("branch", "") if failure else ""
         result = bisection.result(
-            branch=branch, notes=list(_result_notes(edits, night, stopped)), documents_changed=bool(edits)
+            branch=branch, notes=list(_result_notes(edits, failure, stopped)), documents_changed=bool(edits)
         )
         write_derived(options.out / RESULT, encode_pretty(result))
         write_derived(options.out / PAGE, render_bisect_page(result).encode())
@@ -128,7 +128,7 @@ def _select_scenario(runner: CommitRunner, name: str | None) -> Scenario:
     return chosen[0]
 
 
-def _build_search_settings(scenario: Scenario, options: BisectOptions, night: RecordedFailure | None) -> SearchSettings:
+def _build_search_settings(scenario: Scenario, options: BisectOptions, failure: RecordedFailure | None) -> SearchSettings:
     """Build the settings of a bisect search from the command line, the scenario and the recorded failure, in that order.
 
     Raises UsageError if the objective is unknown, or if a limit is given and the objective is ambiguous.
@@ -144,36 +144,36 @@ def _build_search_settings(scenario: Scenario, options: BisectOptions, night: Re
             "--limit (--slower-than) applies to one objective, but the scenario has several",
             hint=f"choose one with --objective: {', '.join(objective_ids)}",
         )
-    spread = Duration(options.spread.ns or scenario.spread.ns or (night.window if night else 0))
-    aims = night.aims if night else ()
+    spread = Duration(options.spread.ns or scenario.spread.ns or (failure.window if failure else 0))
+    injection_points = failure.aims if failure else ()
     if options.seed is not None or options.moment is not None:
         seed = options.seed or 0
-        aims = (
+        injection_points = (
             InjectionPoint(
                 seed=seed, moment=(seeded_injection_offset(spread, seed=seed) if options.moment is None else options.moment).ns
             ),
         )
     return SearchSettings(
         certainty=options.certainty,
-        objective=options.objective or (night.objective if night and night.objective in objective_ids else ""),
-        aims=aims,
+        objective=options.objective or (failure.objective if failure and failure.objective in objective_ids else ""),
+        aims=injection_points,
         window=spread,
         machine=this_machine(),
     )
 
 
-def _result_notes(edits: Sequence[Commit], night: RecordedFailure | None, stopped: str) -> Iterator[str]:
+def _result_notes(yaml_commits: Sequence[Commit], failure: RecordedFailure | None, stop_reason: str) -> Iterator[str]:
     """Yield caveats to show with the result of a bisect search.
 
     They name the commits that changed the scenario or environment file, what else changed before the failed nightly run, and
     why the search stopped early.
     """
-    if edits:
+    if yaml_commits:
         yield (
-            f"The scenario file or its environment changed in {format_list(map(str, edits))}. Every build ran with the newest "
-            "version."
+            f"The scenario file or its environment changed in {format_list(map(str, yaml_commits))}. Every build ran "
+            "with the newest version."
         )
-    elif night is not None and night.besides:
-        yield f"Between the last passing nightly run and the failing one, {format_list(night.besides)} also changed."
-    if stopped:
-        yield f"{stopped} Run the same command again to resume."
+    elif failure is not None and failure.besides:
+        yield f"Between the last passing nightly run and the failing one, {format_list(failure.besides)} also changed."
+    if stop_reason:
+        yield f"{stop_reason} Run the same command again to resume."

@@ -61,7 +61,7 @@ class BuildRecipe(Struct, frozen=True, kw_only=True):
 
 
 def derive_recipe(
-    environment: EnvironmentDescription, repository: SourceRepository, *, folder: Path, at: Commit
+    environment: EnvironmentDescription, repository: SourceRepository, *, folder: Path, commit: Commit
 ) -> BuildRecipe:
     """Return how to build an environment's binaries for any commit of a repository.
 
@@ -73,25 +73,25 @@ def derive_recipe(
     varied, fixed = [], []
     for binary in environment.binaries.values():
         file = folder.resolve() / render(binary.path, values)
-        path = repository.relative_path(file) if binary.build else repository.tracked_path(file, at)
-        built_in = repository.relative_path(folder.resolve() / binary.folder) if binary.build else Path()
+        path = repository.relative_path(file) if binary.build else repository.tracked_path(file, commit)
+        build_folder = repository.relative_path(folder.resolve() / binary.folder) if binary.build else Path()
         if path is None:
             fixed.append(structs.replace(binary, path=str(file), sbom=""))
-        elif built_in is None:
+        elif build_folder is None:
             raise UsageError(
                 f"binary {binary.name} is built in {(folder / binary.folder).resolve()}, which is outside {repository.root}",
                 hint="set the binary's `folder` to a directory inside the repository, so that each commit can be built in its "
                 "own git worktree",
             )
         else:
-            varied.append(structs.replace(binary, path=str(path), folder=str(built_in), digest="", sbom=""))
+            varied.append(structs.replace(binary, path=str(path), folder=str(build_folder), digest="", sbom=""))
     if not varied:
         raise UsageError(
             f"no binary of environment {environment.name} is built from {repository.root}, so every commit would run the same "
             "code",
             hint="describe the build under `binaries:`; if the source is in another repository, pass it with --source",
         )
-    document = repository.tracked_path(folder / Path(environment.path).name, at)
+    document = repository.tracked_path(folder / Path(environment.path).name, commit)
     given = {name: environment.vars[name] for name in environment.given}
     return BuildRecipe(varied=tuple(varied), fixed=tuple(fixed), document=str(document or ""), given=given)
 
@@ -109,7 +109,7 @@ def _binaries_at_commit(
         return recipe.varied
     environment = structs.replace(environment, vars={**environment.vars, **recipe.given})
     try:
-        varied = derive_recipe(environment, repository, folder=(repository.root / recipe.document).parent, at=commit).varied
+        varied = derive_recipe(environment, repository, folder=(repository.root / recipe.document).parent, commit=commit).varied
     except ChaosError:
         return recipe.varied
     commands = {one.name: {"build": one.build, "path": one.path, "folder": one.folder} for one in varied if one.build}
@@ -157,7 +157,7 @@ class BuildCache:
             raise CannotRun(f"{commit} does not build: {problem}", hint=f"its logs are in {self._records / commit.id}")
         return self._known[commit.id]
 
-    def deployed(self, environment: EnvironmentDescription, commit: Commit) -> EnvironmentDescription:
+    def with_binaries_of(self, environment: EnvironmentDescription, commit: Commit) -> EnvironmentDescription:
         """Return the environment with its binaries replaced by the exact files built from this commit."""
         digests = self.get_or_build(commit).digests
         cached = [
@@ -181,24 +181,24 @@ class BuildCache:
         """
         marker_env, digests, seconds = self._worktrees.marker_env, {}, 0.0
         with self._worktrees.checked_out(commit, purpose="build") as root:
-            workplace = BuildContext(
+            context = BuildContext(
                 base=root, logs=self._records / commit.id, seen={**os.environ, **marker_env}, clock=self._clock
             )
             for binary in _binaries_at_commit(self._recipe, self._worktrees.repository, commit, root):
                 if not (root / binary.folder).is_dir():
                     return CommitBuild(problem=f"{binary.name}: this commit has no directory {binary.folder}", seconds=seconds)
                 built = build(
-                    structs.replace(binary, pass_on=(*binary.pass_on, *marker_env)), path=binary.path, context=workplace
+                    structs.replace(binary, pass_on=(*binary.pass_on, *marker_env)), path=binary.path, context=context
                 )
                 seconds += built.seconds
                 if not built.ok or built.facts is None:
                     problem = one_line(built.problems[0].replace(f"{root}/", ""))
                     return CommitBuild(problem=f"{binary.name}: {problem}", seconds=seconds)
                 digests[binary.name] = built.facts.digest
-                self._keep(root / binary.path, built.facts.digest)
+                self._store_binary(root / binary.path, built.facts.digest)
         return CommitBuild(digests=digests, seconds=seconds)
 
-    def _keep(self, file: Path, digest: str) -> None:
+    def _store_binary(self, file: Path, digest: str) -> None:
         """Copy a binary into the cache under its digest, atomically and durably."""
         make_folders(self._binaries)
         partial = self._binaries / ".new"

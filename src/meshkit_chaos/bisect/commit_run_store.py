@@ -37,7 +37,7 @@ class TrialStore:
 
     def add(self, trial: CommitTrial) -> None:
         """Save the result of one run of a commit to disk."""
-        self._keep(f"{self._prefix}{trial.id}.json", trial)
+        self._save_locally(f"{self._prefix}{trial.id}.json", trial)
 
     def sync_with(self, shared: FileStore) -> None:
         """Copy the results of a bisect search's runs to and from a store that machines share, so that both have all of them.
@@ -46,11 +46,11 @@ class TrialStore:
         """
         remote = self._list_trial_files(shared)
         for name in remote - self._trials.keys():
-            self._keep(name, _load_trial(shared, name))
+            self._save_locally(name, _load_trial(shared, name))
         if local_only := self._trials.keys() - remote:
             shared.add({name: encode(self._trials[name]) for name in local_only})
 
-    def _keep(self, name: str, trial: CommitTrial) -> None:
+    def _save_locally(self, name: str, trial: CommitTrial) -> None:
         """Write the result of one run of a commit to the local directory under this file name, and keep it in memory."""
         self._store.add({name: encode(trial)})
         self._trials[name] = trial

@@ -66,7 +66,7 @@ class CommitOptions:
         """Return the git repository that contains ``--source``, or else the scenario file."""
         return SourceRepository.discover(self.source or self.file.parent)
 
-    def words(self) -> list[str]:
+    def to_arguments(self) -> list[str]:
         """Return these options as command-line arguments, for a command that is shown to the user."""
         paths = {"--file": self.file, "--env": self.environment, "--source": self.source}
         named = [word for option, path in paths.items() if path not in (None, Path(SCENARIOS)) for word in (option, str(path))]
@@ -101,9 +101,9 @@ class CommitRunner:
                     if binary.build
                 ]
             )
-        with closing(DeployedRunTarget(self.environment, self.options.variables, RunObservers())) as place:
-            place.authorize_commands(scenarios, allow=self.options.allow_commands)
-            add_redactor(place.redactor.text)
+        with closing(DeployedRunTarget(self.environment, self.options.variables, RunObservers())) as run_target:
+            run_target.authorize_commands(scenarios, allow=self.options.allow_commands)
+            add_redactor(run_target.redactor.text)
 
     def run(self, scenario: Scenario, commit: Commit, *, aim: InjectionPoint, purpose: TrialPurpose) -> CommitTrial:
         """Run a scenario once against a commit's build, record the run as usual, and return its result.
@@ -111,33 +111,33 @@ class CommitRunner:
         ``aim`` holds the seed and the injection time, and ``purpose`` is why the bisect search or comparison needs the run.
         Raises CannotRun, EnvironmentDirty, and KeyboardInterrupt after a rollback.
         """
-        clock, environment = SystemClock(), self.builds.deployed(self.environment, commit)
+        clock, environment = SystemClock(), self.builds.with_binaries_of(self.environment, commit)
         name, start_ns = ulid(clock), clock.monotonic_ns()
         out = self.options.out / RECORDS / name
         note_results_directory(out)
         with (
-            closing(DeployedRunTarget(environment, self.options.variables, RunObservers())) as place,
+            closing(DeployedRunTarget(environment, self.options.variables, RunObservers())) as run_target,
             latch_signals() as signals,
         ):
-            place.authorize_commands([scenario], allow=self.options.allow_commands)
+            run_target.authorize_commands([scenario], allow=self.options.allow_commands)
             campaign = Campaign(
                 out=out,
                 scenarios=(structs.replace(scenario, repeats=Repeats()),),
-                environment=place.description,
-                environment_class=compute_environment_class(place.description),
-                capabilities=place.capabilities,
+                environment=run_target.description,
+                environment_class=compute_environment_class(run_target.description),
+                capabilities=run_target.capabilities,
                 seed=aim.seed,
                 moment=Duration(aim.moment),
                 subject={"commit": commit.id},
                 selection=(scenario.id,),
                 file=str(self.options.file),
                 file_digest=self.scenarios.digest,
-                execute=place.execute,
+                execute=run_target.execute,
                 listener=_SilentListener(),
                 once=True,
             )
             verdict = run_campaign(campaign, clock).runs[0]
-        _raise_if_stopped_early(out, verdict, signalled=bool(signals.heard))
+        _raise_if_stopped_early(out, verdict, signalled=bool(signals.received))
         return CommitTrial(
             id=name,
             commit=commit.id,
@@ -146,7 +146,7 @@ class CommitRunner:
             results=extract_objective_results(verdict),
             machine=this_machine(),
             seconds=(clock.monotonic_ns() - start_ns) / 1e9,
-            problem=one_line(place.redactor.text(explain_undecided(verdict))),
+            problem=one_line(run_target.redactor.text(explain_undecided(verdict))),
         )
 
 
@@ -155,7 +155,7 @@ class _SilentListener:
 
     def on_run_started(self, scenario: Scenario, number: int) -> None: ...
     def on_verdict(self, verdict: Verdict) -> None: ...
-    def refused(self, scenario: Scenario, reason: str) -> None: ...
+    def on_rejected(self, scenario: Scenario, reason: str) -> None: ...
 
 
 def this_machine() -> str:
@@ -221,7 +221,7 @@ def open_commit_runner(options: CommitOptions, repository: SourceRepository, *, 
                 logger.warning(f"using {used.name} from commit {documents_of.short}; the version in your checkout is different")
         folder = now(Path(environment.path)).parent
         environment = _with_secrets_from(folder, with_variables(environment, options.variables))
-        recipe = derive_recipe(environment, repository, folder=folder, at=documents_of)
+        recipe = derive_recipe(environment, repository, folder=folder, commit=documents_of)
         yield CommitRunner(
             options=options,
             scenarios=scenarios,
@@ -251,10 +251,10 @@ def _recover_last_run(out: Path) -> None:
         if last is None or not (runs := find_runs_to_recover(last)):
             return
         with suppress(BlockingIOError, EnvironmentBusy):
-            undone = asyncio.run(
+            recovery = asyncio.run(
                 undo_run(runs[0], SystemClock(), RecoveryOptions(writer="recover", reason="the search is resuming"))
             )
-            if not undone.left:
+            if not recovery.left:
                 return
             break
         time.sleep(_RECOVERY_INTERVAL_S)

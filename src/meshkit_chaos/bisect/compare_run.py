@@ -96,7 +96,7 @@ def _comparison_notes(repository: SourceRepository, comparison: CompareOptions, 
             "The scenario file or its environment also changed. Apart from the build commands, those changes are not compared."
         )
     with suppress(UsageError):  # a shallow clone has no merge base; a new branch has no commit
-        if (fork := repository.fork(comparison.base, comparison.head)) not in (comparison.base.id, comparison.head.id):
+        if (fork := repository.merge_base(comparison.base, comparison.head)) not in (comparison.base.id, comparison.head.id):
             yield (
                 "The comparison includes commits that the base gained since the branches diverged. To test only your "
                 f"change, compare with {fork[:10]}."
@@ -154,24 +154,30 @@ def _run_pairs(
 
     The order within a pair is random, so that drift over time favours neither build.
     """
-    wanted = comparison.runs or default_pair_count(
+    pair_count = comparison.runs or default_pair_count(
         sum(not item.informational for scenario in scenarios for item in scenario.objectives)
     )
     logger.info(
-        f"{format_list(item.id for item in scenarios)}: {format_count(wanted, 'run')} of each build, seed {comparison.seed}"
+        f"{format_list(item.id for item in scenarios)}: {format_count(pair_count, 'run')} of each build, seed {comparison.seed}"
     )
     trials: dict[str, list[TrialPair]] = {scenario.id: [] for scenario in scenarios}
     clock, rng = SystemClock(), random.Random(comparison.seed)  # noqa: S311  # not used for security
     start_ns = clock.monotonic_ns()
-    for number in range(wanted):
+    for number in range(pair_count):
         for scenario in scenarios:
             if comparison.time_budget is not None and clock.monotonic_ns() - start_ns >= comparison.time_budget.ns:
-                return trials, f"The budget of {comparison.time_budget} was used up after {number} of {wanted} pairs of runs."
-            aim, order = comparison.choose_injection(scenario, number), rng.sample([comparison.base, comparison.head], 2)
-            by_commit = {commit: runner.run(scenario, commit, aim=aim, purpose="compare") for commit in order}
+                return (
+                    trials,
+                    f"The budget of {comparison.time_budget} was used up after {number} of {pair_count} pairs of runs.",
+                )
+            injection_point, order = (
+                comparison.choose_injection(scenario, number),
+                rng.sample([comparison.base, comparison.head], 2),
+            )
+            by_commit = {commit: runner.run(scenario, commit, aim=injection_point, purpose="compare") for commit in order}
             base, head = by_commit[comparison.base], by_commit[comparison.head]
             trials[scenario.id].append((base, head))
-            logger.info(f"{scenario.id} {number + 1} of {wanted}: base {describe_trial(base)}; head {describe_trial(head)}")
+            logger.info(f"{scenario.id} {number + 1} of {pair_count}: base {describe_trial(base)}; head {describe_trial(head)}")
     return trials, ""
 
 

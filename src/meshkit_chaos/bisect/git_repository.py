@@ -58,7 +58,7 @@ class SourceRepository:
         """
         if good == bad:
             raise UsageError(f"the good and the bad commit are both {good.short}", hint="pass an older commit with --good")
-        if (fork := self.fork(good, bad)) != good.id:
+        if (fork := self.merge_base(good, bad)) != good.id:
             hint = "swap --good and --bad" if fork == bad.id else f"use their common ancestor: --good {fork[:10]}"
             raise UsageError(f"the good commit {good.short} is not an ancestor of the bad commit {bad.short}", hint=hint)
         commits = self._read_log("--topo-order", "--reverse", f"--max-count={MAX_COMMITS + 1}", f"{good.id}..{bad.id}")
@@ -78,9 +78,9 @@ class SourceRepository:
 
         A moved file counts under both paths.
         """
-        return self._git_output("diff", "--name-only", "--no-renames", "-z", self.fork(base, head), head.id, "--").split("\0")[
-            :-1
-        ]
+        return self._git_output("diff", "--name-only", "--no-renames", "-z", self.merge_base(base, head), head.id, "--").split(
+            "\0"
+        )[:-1]
 
     def relative_path(self, path: Path) -> Path | None:
         """Return a path relative to the repository root, or None if it lies outside the repository.
@@ -113,7 +113,7 @@ class SourceRepository:
         rows = self._git_output("--no-optional-locks", "status", "--porcelain", "-z", "--no-renames", "--untracked-files=no")
         return [row[3:] for row in rows.split("\0")[:-1]]
 
-    def fork(self, first: Commit, second: Commit) -> str:
+    def merge_base(self, first: Commit, second: Commit) -> str:
         """Return the id of the common ancestor of two commits. Raise UsageError if they have none."""
         process = _run_git(self.root, ("merge-base", first.id, second.id))
         if process.returncode:

@@ -51,7 +51,7 @@ def render_bisect_page(result: BisectResult) -> str:
 
 def _draw_scale(axis: TimeAxis, limit: int) -> Markup:
     """Draw the labelled time axis of the chart as SVG, including the limit."""
-    ticks = [svg.text(label, x=axis.at(at), y=32, class_="tick", anchor="middle") for at, label in axis.ticks(6)]
+    ticks = [svg.text(label, x=axis.at(time), y=32, class_="tick", anchor="middle") for time, label in axis.ticks(6)]
     limit_label = svg.text(f"limit {format_duration(limit)}", x=axis.at(limit), y=13, class_="tick limit", anchor="middle")
     return svg.drawing(
         *ticks, limit_label, height=38, label=f"Recovery times; the limit is {format_duration(limit)}", class_="times"

@@ -170,23 +170,29 @@ class CulpritSearch:
             return SearchState(outcome="unfinished" if run else "not-reproduced", next_run=run)
         posterior = infer_culprit(self.history, self._filter_suspects(self.history.all), observed)
         leader = self._leading_suspects(posterior)
-        aim = max(observed, key=lambda one: (one.machine == self.settings.machine, _count_failures(observed[one]))).aim
+        injection_point = max(
+            observed, key=lambda one: (one.machine == self.settings.machine, _count_failures(observed[one]))
+        ).aim
         if self._failing >> GOOD & 1 and reported_certainty(posterior.no_culprit) >= self.settings.certainty:
             return SearchState(
-                outcome="good-fails-too", suspects=Suspects(0, reported_certainty(posterior.no_culprit)), aim=aim
+                outcome="good-fails-too", suspects=Suspects(0, reported_certainty(posterior.no_culprit)), aim=injection_point
             )
         run = (
-            self._next_confirmation_run(leader, aim)
+            self._next_confirmation_run(leader, injection_point)
             if leader.certainty >= self.settings.certainty
             else self._next_search_run(posterior)
         )
         if run is not None or leader.certainty < self.settings.certainty:
             return SearchState(
-                outcome="unfinished", next_run=run, suspects=self._remaining_suspects(posterior), likeliest=leader, aim=aim
+                outcome="unfinished",
+                next_run=run,
+                suspects=self._remaining_suspects(posterior),
+                likeliest=leader,
+                aim=injection_point,
             )
-        steps, run = self._find_second_regressions(leader, aim)
+        steps, run = self._find_second_regressions(leader, injection_point)
         outcome: SearchOutcome = "found" if leader.commits.bit_count() == 1 else "one-of"
-        return SearchState(outcome=outcome, next_run=run, suspects=leader, steps=steps, aim=aim)
+        return SearchState(outcome=outcome, next_run=run, suspects=leader, steps=steps, aim=injection_point)
 
     def nearest_runnable(self, suspects: CommitSet) -> tuple[list[int], int]:
         """Return the nearest testable commits before the suspected commits, and the nearest one that contains them.
@@ -327,28 +333,32 @@ class CulpritSearch:
                 break
         return Suspects(commits, reported_certainty(probability))
 
-    def _next_confirmation_run(self, leader: Suspects, aim: InjectionPoint) -> NextRun | None:
+    def _next_confirmation_run(self, suspects: Suspects, injection_point: InjectionPoint) -> NextRun | None:
         """Return the next run needed to confirm that the suspected commits caused the failure, or None if confirmed.
 
         A commit is never blamed unless it was seen to fail. The good and the bad commit are also run, because a second
         regression shows only in comparison with them.
         """
-        before, culprit = self.nearest_runnable(leader.commits)
+        before, culprit = self.nearest_runnable(suspects.commits)
         if not self._failing >> culprit & 1:
-            return NextRun(culprit, aim, "confirm")
+            return NextRun(culprit, injection_point, "confirm")
         wanted = (culprit, *before, GOOD, self.history.bad)
-        return next((NextRun(commit, aim, "confirm") for commit in wanted if self._runs[commit] < _CONFIRMING_RUNS), None)
+        return next(
+            (NextRun(commit, injection_point, "confirm") for commit in wanted if self._runs[commit] < _CONFIRMING_RUNS), None
+        )
 
-    def _find_second_regressions(self, leader: Suspects, aim: InjectionPoint) -> tuple[tuple[Suspects, ...], NextRun | None]:
+    def _find_second_regressions(
+        self, culprit: Suspects, injection_point: InjectionPoint
+    ) -> tuple[tuple[Suspects, ...], NextRun | None]:
         """Search before and after the commit that caused the failure (``culprit``) for others that made runs worse.
 
         Return the commits found, and the next run as long as the runs on one side appear to differ among themselves.
         """
-        after = self.history.descendants[next(iter_positions(leader.commits))]
+        after = self.history.descendants[next(iter_positions(culprit.commits))]
         may_run = sum(trial.purpose == "second step" for trial in self.trials) < _MAX_SECOND_STEP_RUNS
         steps, run = [], None
         for side in (self.history.all & ~after, after):
-            suspects = self._filter_suspects(side) & ~leader.commits
+            suspects = self._filter_suspects(side) & ~culprit.commits
             if not suspects:
                 continue
             posterior = infer_worsening_commit(self.history, suspects, self._collect_observations(side & self._usable))
@@ -359,17 +369,17 @@ class CulpritSearch:
             if reported_certainty(1 - posterior.no_culprit) >= self.settings.certainty:
                 steps.append(self._remaining_suspects(posterior))
             if may_run and 1 - posterior.no_culprit > _SECOND_STEP_THRESHOLD:
-                run = run or NextRun(self._find_midpoint(posterior, side), aim, "second step")
+                run = run or NextRun(self._find_midpoint(posterior, side), injection_point, "second step")
         return tuple(steps), run
 
-    def _find_midpoint(self, posterior: Posterior, side: CommitSet) -> int:
+    def _find_midpoint(self, posterior: Posterior, candidates: CommitSet) -> int:
         """Return the testable commit among ``candidates`` that splits the probability of a regression most evenly.
 
         It is the commit for which it is least certain whether it contains the regression, and so the best to run next.
         """
         half = (1 - posterior.no_culprit) / 2
         return min(
-            iter_positions(side & self._usable),
+            iter_positions(candidates & self._usable),
             key=lambda commit: (abs(posterior.probability_of(self.history.ancestors[commit]) - half), self._runs[commit]),
         )
 

@@ -71,13 +71,13 @@ class Bisection:
                 map(search.is_evidence, trials[-_MAX_RUNS_WITHOUT_VERDICT:])
             ):
                 return f"{_MAX_RUNS_WITHOUT_VERDICT} runs in a row had no verdict, the last because {trials[-1].problem}."
-            position, aim, purpose = state.next_run
+            position, injection_point, purpose = state.next_run
             commit = self.history.commits[position]
             if problem := self.runner.builds.get_or_build(commit).problem:
                 logger.warning(f"  the build failed: {problem}")
                 continue
-            trials.append(trial := self.runner.run(self.scenario, commit, aim=aim, purpose=purpose))
-            self._keep(trial)
+            trials.append(trial := self.runner.run(self.scenario, commit, aim=injection_point, purpose=purpose))
+            self._save_and_share(trial)
             outcome = describe_trial(self._apply_limit(trial), search.objective)
             logger.info(f"run {len(self.log.trials)}, {_describe_progress(state, trial)}: {commit.short} {outcome}")
 
@@ -130,7 +130,7 @@ class Bisection:
             build_cost=fmean(one.seconds for one in builds.values()) / mean_run_s if mean_run_s and builds else 0,
         )
 
-    def _keep(self, trial: CommitTrial) -> None:
+    def _save_and_share(self, trial: CommitTrial) -> None:
         """Store the result of a commit's run, and share it with other machines. A failure to share is only a warning."""
         self.log.add(trial)
         try:
@@ -162,7 +162,7 @@ class Bisection:
         if any(failures) and not all(failures):
             words += ["--runs", str(min(MAX_PAIRS, _EXPECTED_FAILURES * len(failures) // sum(failures)))]
         redact = Secrets.from_description(self.runner.environment).redactor.text
-        return shlex.join(map(redact, [*words, *self.runner.options.words()]))
+        return shlex.join(map(redact, [*words, *self.runner.options.to_arguments()]))
 
 
 def _describe_progress(state: SearchState, trial: CommitTrial) -> str:

@@ -45,17 +45,17 @@ def evaluate_reaction(record: Record, indicator: Indicator, window: FaultWindow,
     """
     assert window.injected is not None
     assert window.revert_intended is not None
-    points, trouble = _usable_points(record, indicator, outage_start=window.intended)
+    points, problem = _usable_points(record, indicator, outage_start=window.intended)
     baseline = [point for point in points if point.end <= window.intended][-_BASELINE_SAMPLES:]
     since_intent = [point for point in points if window.intended < point.end <= window.revert_intended]
     down = [point for point in since_intent if point.tick >= window.injected]
     reaction = Reaction(indicator=indicator.name, result="inconclusive", baseline=_baseline_state(baseline))
     if not baseline:
-        return replace(reaction, detail=_append_cause("there is no usable sample from before the outage", trouble))
+        return replace(reaction, detail=_append_cause("there is no usable sample from before the outage", problem))
     if reaction.baseline == "unknown":
         return _mark_no_data(record, indicator, reaction, baseline[-1])
     if len(down) < _MIN_SAMPLES or window.revert_intended - down[-1].end > _max_sample_age(record, indicator):
-        detail = _append_cause("too few usable samples were taken at the end of the outage", trouble)
+        detail = _append_cause("too few usable samples were taken at the end of the outage", problem)
         return replace(reaction, detail=detail, hint="run it again, or hold the outage longer with --hold")
     # Connections to a frozen member fail once its accept queue is full. That depends on the traffic, not on the member.
     accepted = _only_connects_to_frozen(record, indicator, window) and down[0].state == reaction.baseline == "good"
@@ -75,15 +75,15 @@ def evaluate_reaction(record: Record, indicator: Indicator, window: FaultWindow,
 def _usable_points(record: Record, indicator: Indicator, *, outage_start: int) -> tuple[list[IndicatorPoint], str]:
     """Return the indicator's state at every reliable sample of a run, and the last reason for leaving a sample out."""
     assert record.started is not None
-    follower = IndicatorTracker(indicator, probes_by_name(record.started.plan.scenario.indicators))
+    tracker = IndicatorTracker(indicator, probes_by_name(record.started.plan.scenario.indicators))
     facts, points, last_problem, lost = JournalFacts(record.entries), [], "", ""
-    for a_round in record.samples.rounds_of(follower.source):
-        broken_probe = next(iter(a_round.failed.values()), "") if a_round.source != SCRAPE else ""
+    for scrape_round in record.samples.rounds_of(tracker.source):
+        broken_probe = next(iter(scrape_round.failed.values()), "") if scrape_round.source != SCRAPE else ""
         spans_lost_round = bool(lost) and indicator.kind == "event"
-        lost = a_round.doubt or broken_probe
+        lost = scrape_round.doubt or broken_probe
         # Normally one failed target makes every query unknown. During the outage, that would hide a query that stays good.
-        in_outage = not lost and a_round.end > outage_start
-        point = follower.at(record.samples, replace(a_round, failed={}) if in_outage else a_round, facts)
+        in_outage = not lost and scrape_round.end > outage_start
+        point = tracker.at(record.samples, replace(scrape_round, failed={}) if in_outage else scrape_round, facts)
         if lost:
             last_problem = lost
         elif point is not None and not spans_lost_round:

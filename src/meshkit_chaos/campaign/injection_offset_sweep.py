@@ -67,8 +67,8 @@ class OffsetSweep:
 
         ``fails`` has a flag for each equal part of the simulated system's cycle.
         """
-        moments = (seeded_injection_offset(self.cycle, seed=first_seed + number).ns for number in count())
-        return next(number for number, moment in enumerate(moments, start=1) if fails[moment * len(fails) // self.cycle.ns])
+        offsets = (seeded_injection_offset(self.cycle, seed=first_seed + number).ns for number in count())
+        return next(number for number, offset in enumerate(offsets, start=1) if fails[offset * len(fails) // self.cycle.ns])
 
     def describe(self) -> str:
         """Return a sentence with the share of injection offsets for each verdict, and the recovery times."""

@@ -75,7 +75,7 @@ class CampaignListener(Protocol):
         """Handle the verdict of a finished run."""
         ...
 
-    def refused(self, scenario: Scenario, reason: str) -> None:
+    def on_rejected(self, scenario: Scenario, reason: str) -> None:
         """Handle a scenario that could not be run."""
         ...
 
@@ -266,7 +266,7 @@ def _record_rejection(
     campaign: Campaign, scenario: Scenario, log: InvocationLog, run: RunRequest, error: ChaosError, verdicts: list[Verdict]
 ) -> None:
     """Report that a scenario could not run to the listener and the log, and append a not-run verdict."""
-    campaign.listener.refused(scenario, error.with_hint)
+    campaign.listener.on_rejected(scenario, error.with_hint)
     verdicts.append(not_run_verdict(scenario, run=run.run, reason=error.message, subject=campaign.subject))
     log.append(ScenarioRefused(scenario=scenario.id, reason=error.message))
 

@@ -49,7 +49,7 @@ class ShrinkProgress(Protocol):
         """Handle the measured failure rate of the original scenario. ``test`` is None if it never failed."""
         ...
 
-    def on_decision(self, what: str, kept: bool, failures: int, runs: int) -> None:
+    def on_decision(self, description: str, kept: bool, failures: int, runs: int) -> None:
         """Handle the decision to keep or discard one simplification of the failing scenario, with its run counts."""
         ...
 

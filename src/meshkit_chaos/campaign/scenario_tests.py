@@ -102,9 +102,9 @@ def _sweep_offsets(
     """
     with_window = structs.replace(scenario, spread=cycle)
     runs = []
-    for number, moment in enumerate(sweep_offsets(cycle), start=1):
+    for number, offset in enumerate(sweep_offsets(cycle), start=1):
         run_folder = folder.with_name(f"{folder.name}-{number}")
-        verdict = simulate_scenario(with_window, test.world, description, folder=run_folder, moment=moment)
+        verdict = simulate_scenario(with_window, test.world, description, folder=run_folder, moment=offset)
         runs.append(SweepRun(verdict=verdict, differences=tuple(describe_mismatches(test.expected, verdict))))
     return OffsetSweep(cycle=cycle, runs=tuple(runs))
 
@@ -135,7 +135,7 @@ def simulate_scenario(
         loop.close()
         return not_run_verdict(once, run=_RUN, reason=error.message, subject={})
     plan = without_faults(plan) if control else plan
-    run_in_virtual_time(loop, _run_and_close(_build_run_order(plan, environment, clock, folder), environment, clock))
+    run_in_virtual_time(loop, _run_and_close(_build_run_request(plan, environment, clock, folder), environment, clock))
     record = read_record(folder)
     for _, received in record.of(SignalReceived):  # meant for the command; simulations send no signals
         signal.raise_signal(signal.Signals[received.signal])
@@ -157,15 +157,15 @@ def adapt_world_to_roles(world: World, scenario: Scenario) -> World:
     return structs.replace(world, out_of_order=(*world.out_of_order, lost))
 
 
-async def _run_and_close(order: RunRequest, environment: ScriptedEnvironment, clock: VirtualClock) -> None:
+async def _run_and_close(request: RunRequest, environment: ScriptedEnvironment, clock: VirtualClock) -> None:
     """Execute one run, and then close its simulated environment."""
     try:
-        await run_once(order, clock)
+        await run_once(request, clock)
     finally:
         await environment.close()
 
 
-def _build_run_order(plan: Plan, environment: ScriptedEnvironment, clock: VirtualClock, folder: Path) -> RunRequest:
+def _build_run_request(plan: Plan, environment: ScriptedEnvironment, clock: VirtualClock, folder: Path) -> RunRequest:
     """Build the runner's input for one run in a simulated environment, without a watchdog."""
     metrics = plan.environment.metrics
     return RunRequest(

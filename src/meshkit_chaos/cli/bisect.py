@@ -147,7 +147,7 @@ def bisect_command(
         out=out,
         allow_commands=allow,
     )
-    asked = BisectOptions(
+    bisect_options = BisectOptions(
         name=name,
         good=good,
         bad=bad,
@@ -172,7 +172,7 @@ def bisect_command(
         if form == "json":
             click.echo("null")
         return 0
-    result = run_bisect(options, asked, night)
+    result = run_bisect(options, bisect_options, night)
     text = f"\n{format_bisect_text(result)}\nAll runs: {out / PAGE}"
     click.echo(format_json(to_plain_data(result)) if form == "json" else text)
     return 0 if result.is_conclusive else _EXIT_UNFINISHED

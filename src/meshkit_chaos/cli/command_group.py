@@ -25,8 +25,8 @@ class CommandGroup(click.Group):
         if args and not ctx.resilient_parsing and not args[0].startswith("-") and self.get_command(ctx, args[0]) is None:
             from difflib import get_close_matches  # noqa: PLC0415  # start-up time
 
-            near = get_close_matches(args[0], self.list_commands(ctx), n=1)
-            ctx.fail(f"No such command {args[0]!r}." + (f" Did you mean {near[0]!r}?" if near else ""))
+            close_matches = get_close_matches(args[0], self.list_commands(ctx), n=1)
+            ctx.fail(f"No such command {args[0]!r}." + (f" Did you mean {close_matches[0]!r}?" if close_matches else ""))
         name, command, rest = super().resolve_command(ctx, args)
         if command is not None:
             add_verbosity_options(command, hidden=True)

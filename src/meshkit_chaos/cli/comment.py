@@ -90,8 +90,8 @@ def _comment_on_tickets(result: BisectResult, *, routes: Path, history: str, lin
                 assert isinstance(sender, TicketSender)
                 try:
                     yield from comment_on_ticket(sender.tracker, report, result, link=link)
-                except TrackerError as stopped:
-                    raise CannotRun(f"could not post to {channel}: {stopped}", hint="it is safe to retry") from stopped
+                except TrackerError as error:
+                    raise CannotRun(f"could not post to {channel}: {error}", hint="it is safe to retry") from error
 
 
 def _comment_on_pull_request(result: CompareResult, *, head: str, author: str) -> Iterator[tuple[str, str]]:

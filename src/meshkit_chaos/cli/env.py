@@ -91,8 +91,10 @@ def down_command(environment_id: str) -> int:
     Exits with code 3 if something could not be removed.
     """
     attached = stop_persistent(environment_id)
-    said = "is no longer attached; the system itself was not changed" if attached else "is down, and its data was removed"
-    logger.info(f"{environment_id} {said}")
+    outcome_text = (
+        "is no longer attached; the system itself was not changed" if attached else "is down, and its data was removed"
+    )
+    logger.info(f"{environment_id} {outcome_text}")
     return 0
 
 
@@ -111,12 +113,12 @@ def status_command(environment_id: str | None, form: str) -> int:
             f"environment {environment_id!r} not found",
             hint=f"running environments: {', '.join(list_environment_ids()) or 'none'}",
         )
-    told = [check_environment_status(name) for name in ((environment_id,) if environment_id else list_environment_ids())]
+    statuses = [check_environment_status(name) for name in ((environment_id,) if environment_id else list_environment_ids())]
     if form == "json":
-        click.echo(format_json([status.data() for status in told]))
+        click.echo(format_json([status.data() for status in statuses]))
     else:
         click.echo(
-            "\n".join(line for status in told for line in status.format_lines())
+            "\n".join(line for status in statuses for line in status.format_lines())
             or "no persistent or attached environment is up"
         )
-    return max((status.exit_code for status in told), default=0)
+    return max((status.exit_code for status in statuses), default=0)

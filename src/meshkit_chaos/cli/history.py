@@ -84,28 +84,28 @@ def import_command(outs: tuple[Path, ...], history: str, artifacts: str | None, 
 
     Exits with code 2 if a directory could not be imported. The other directories are still imported.
     """
-    told: list[dict[str, str]] = []
+    results: list[dict[str, str]] = []
     with open_history(history, artifacts=artifacts, make=True) as opened:
         for out in outs:
             try:
                 if out.is_file() and not (out.parent / INVOCATION_LOG).exists():
-                    told.append(
+                    results.append(
                         {"out": str(out), "how": "decision", "name": store_decision(opened.store, read_decision_file(out))}
                     )
                     continue
                 added = opened.add(out, documents=render_reports)
             except ChaosError as error:
                 logger.warning(f"{out}: rejected: {error.message}\nhint: {error.hint}")
-                told.append({"out": str(out), "how": "refused", "why": error.message})
+                results.append({"out": str(out), "how": "refused", "why": error.message})
                 continue
-            told.append({"out": str(out), "how": added.status, "invocation": added.invocation, "bundle": added.bundle})
-    taken = [one for one in told if one["how"] != "refused"]
+            results.append({"out": str(out), "how": added.status, "invocation": added.invocation, "bundle": added.bundle})
+    taken = [one for one in results if one["how"] != "refused"]
     if form == "json":
-        click.echo(format_json(told))
+        click.echo(format_json(results))
     else:
         for one in taken:
             click.echo(f"{one.get('invocation', 'decision')}  {_IMPORT_OUTCOMES[one['how']]}  {one['out']}")
-    return 0 if len(taken) == len(told) else EXIT_PROBLEMS
+    return 0 if len(taken) == len(results) else EXIT_PROBLEMS
 
 
 @history_command.command("list", epilog="Example: meshkit-chaos history list --subject branch=main --limit 5")
@@ -211,8 +211,10 @@ def trend_command(
         )
         known = () if found else opened.known()
     if not found:
-        there = ", ".join(one.scenario for one in known) or "none"
-        raise UsageError(f"the history has no matching result for the scenario {scenario!r}", hint=f"known scenarios: {there}")
+        known_ids = ", ".join(one.scenario for one in known) or "none"
+        raise UsageError(
+            f"the history has no matching result for the scenario {scenario!r}", hint=f"known scenarios: {known_ids}"
+        )
     names = {one.name for past in found for run in past.runs for one in run.objectives}
     if objective is not None and objective not in names:
         raise UsageError(f"{scenario} has no objective {objective!r}", hint=f"available: {', '.join(sorted(names)) or 'none'}")
@@ -259,8 +261,10 @@ def compare_command(before: str, after: str, history: str, artifacts: str | None
     For a subject label, the command uses the newest result of each scenario, or a failure of the same build in another cluster.
     """
     with open_history(history, artifacts=artifacts) as opened:
-        told = compare_results(_find_results(opened, before), _find_results(opened, after))
-    click.echo(format_json(to_plain_data(told)) if form == "json" else "\n".join(comparison_lines(told, names=(before, after))))
+        results = compare_results(_find_results(opened, before), _find_results(opened, after))
+    click.echo(
+        format_json(to_plain_data(results)) if form == "json" else "\n".join(comparison_lines(results, names=(before, after)))
+    )
     return 0
 
 
@@ -274,8 +278,8 @@ def _find_results(history: History, selector: str) -> tuple[PastScenario, ...]:
 
         _, scenarios = _load_invocation(history, selector)
         scenarios = apply_current_ids(scenarios, current_ids(history.known()))
-        of_run = [(one, run) for one in scenarios for run in one.runs if run.run == selector]
-        return tuple(msgspec.structs.replace(one, runs=(run,), objectives={}) for one, run in of_run) or scenarios
+        matching_runs = [(one, run) for one in scenarios for run in one.runs if run.run == selector]
+        return tuple(msgspec.structs.replace(one, runs=(run,), objectives={}) for one, run in matching_runs) or scenarios
     subject = parse_key_values([selector], option="subject")
     found = query_with_current_ids(history, ResultQuery(subject=subject, newest=1))
     if not found:

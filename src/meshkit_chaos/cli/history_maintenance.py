@@ -144,20 +144,26 @@ def prune_command(
     with open_history(history, artifacts=artifacts) as opened:
         fates = plan_prune(opened, rules)
         going = [fate for fate in fates if not fate.kept]
-        told = find_expired_deliveries(opened, rules)
+        expired_deliveries = find_expired_deliveries(opened, rules)
         logs = find_expired_logs(opened, parse_duration_option(keep_logs, option="--keep-logs"))
         unindexed = (*logs, *find_expired_decisions(opened, rules))
         files = (
-            prune_invocations(opened, going) + remove_deliveries(opened, told) + remove_files(opened, unindexed) if yes else 0
+            prune_invocations(opened, going) + remove_deliveries(opened, expired_deliveries) + remove_files(opened, unindexed)
+            if yes
+            else 0
         )
     if form == "json":
         which = [{"invocation": fate.invocation.invocation, "kept": fate.kept, "goes": not fate.kept} for fate in fates]
-        click.echo(format_json({"done": yes, "invocations": which, "deliveries": len(told), "logs": len(logs), "files": files}))
+        click.echo(
+            format_json(
+                {"done": yes, "invocations": which, "deliveries": len(expired_deliveries), "logs": len(logs), "files": files}
+            )
+        )
         return 0
     for line in align_columns([_format_prune_row(fate) for fate in fates]) if fates else ():
         click.echo(line)
     did = f"pruned; {format_count(files, 'file')} removed" if yes else "would be pruned; add --yes to prune"
-    records = f" and {format_count(len(told), 'delivery record')}" if told else ""
+    records = f" and {format_count(len(expired_deliveries), 'delivery record')}" if expired_deliveries else ""
     records += f" and the logs of {len(logs)}" if logs else ""
     click.echo(f"{format_count(len(going), 'invocation')}{records} {did}")
     return 0
@@ -180,17 +186,17 @@ def _load_compared_releases(policy_file: Path, now: int) -> BaselineRetention | 
     return BaselineRetention(subject=baseline.subject, before=before, newest=MAX_BASELINE_RESULTS, clusters=clusters)
 
 
-def _format_prune_row(fate: RetentionDecision) -> tuple[str, str, str, str]:
+def _format_prune_row(decision: RetentionDecision) -> tuple[str, str, str, str]:
     """Return the row for one stored ``run`` command in the table of ``history prune``.
 
     The cells are its time, verdict and id, and whether it is kept or pruned.
     """
-    invocation = fate.invocation
+    invocation = decision.invocation
     return (
         format_utc_minute(invocation.at),
         invocation.verdict,
         invocation.invocation,
-        f"kept: {fate.kept}" if fate.kept else "to prune",
+        f"kept: {decision.kept}" if decision.kept else "to prune",
     )
 
 

@@ -47,16 +47,16 @@ def mutate_command(place: Path, file: Path | None, form: str) -> int:
     passed in the original run.
     """
     changed = load_scenarios_alone(file) if file else None
-    told: list[dict[str, Any]] = []
+    mutants: list[dict[str, Any]] = []
     for folder in _find_run_directories(place):
         record = read_record(folder)
         if record.started is not None and record.started.control:
             continue  # a control run has no fault for an objective to detect
         scenario = _find_recorded_scenario(record, changed)
         name = record.started.plan.scenario.id if record.started else folder.name
-        told += [_serialize_mutant(folder, name, mutant) for mutant in evaluate_mutants(record, scenario=scenario)]
-    click.echo(format_json({"mutants": told}) if form == "json" else "\n".join(_format_results(told)))
-    return _summarize_results(told)
+        mutants += [_serialize_mutant(folder, name, mutant) for mutant in evaluate_mutants(record, scenario=scenario)]
+    click.echo(format_json({"mutants": mutants}) if form == "json" else "\n".join(_format_results(mutants)))
+    return _summarize_results(mutants)
 
 
 def _find_run_directories(path: Path) -> list[Path]:

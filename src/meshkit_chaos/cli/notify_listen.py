@@ -33,12 +33,12 @@ def listen_command(channel: str, routes: Path, address: Path | None, count: int 
     """
     from meshkit_chaos.notify.channels.webhook.sender import Webhook  # noqa: PLC0415  # start-up time
 
-    ways = read_routes(routes)
-    found = next((one for one in ways.routing.channels if one.id == channel), None)
+    routes_file = read_routes(routes)
+    found = next((one for one in routes_file.routing.channels if one.id == channel), None)
     if not isinstance(found, Webhook):
-        names = ", ".join(one.id for one in ways.routing.channels if isinstance(one, Webhook)) or "none"
+        names = ", ".join(one.id for one in routes_file.routing.channels if isinstance(one, Webhook)) or "none"
         raise UsageError(f"{routes} has no webhook {channel!r}", hint=f"available: {names}")
-    secret = ways.secrets.read(found.secret, purpose=f"the secret of {channel}")
+    secret = routes_file.secrets.read(found.secret, purpose=f"the secret of {channel}")
     try:
         asyncio.run(_WebhookReceiver(secret=secret, form=form, count=count).serve(lambda url: _announce_url(url, address)))
     except KeyboardInterrupt:

@@ -61,16 +61,16 @@ def preview_command(
     """
     if not results and not decisions:
         raise UsageError("there is nothing to notify about", hint="pass results directories, invocation ids or --decision")
-    ways = read_routes(routes)
-    later = build_gate_triggers(ways.routing, [read_decision_file(file) for file in decisions], overrides)
-    with _open_history_or_empty(history, artifacts, ways) as opened:
+    routes_file = read_routes(routes)
+    later = build_gate_triggers(routes_file.routing, [read_decision_file(file) for file in decisions], overrides)
+    with _open_history_or_empty(history, artifacts, routes_file) as opened:
         from meshkit_chaos.notify.result_ingestion import preview_notifications  # noqa: PLC0415  # start-up time
 
         folders = [_evaluate_results_directory(Path(one)) for one in results if Path(one).is_dir()]
         known = [resolve_invocation(opened, one) for one in results if not Path(one).is_dir()]
-        decided, threads = preview_notifications(opened, folders, known, build_results_trigger(ways.routing), later)
-        answers = _explain_routing(opened, folders, known, ways.routing) if explain else ()
-    shown = _render_messages(ways, decided.new, threads)
+        decided, threads = preview_notifications(opened, folders, known, build_results_trigger(routes_file.routing), later)
+        answers = _explain_routing(opened, folders, known, routes_file.routing) if explain else ()
+    shown = _render_messages(routes_file, decided.new, threads)
     if form == "json":
         messages = [_serialize_preview(action, rendered, why) for action, rendered, why in shown]
         click.echo(format_json({"messages": messages, "explained": to_plain_data(answers)} if explain else messages))

@@ -71,12 +71,14 @@ def send_command(
     if not results and not decisions:
         raise UsageError("there is nothing to notify about", hint="pass results directories, invocation ids or --decision")
     parse_duration_option(wait, option="--wait")
-    ways = read_routes(routes)
+    routes_file = read_routes(routes)
     made = [read_decision_file(file) for file in decisions]
-    triggers = build_gate_triggers(ways.routing, made, overrides)
-    with open_history(history, artifacts=artifacts, make=True, project=detect_project(ways.routing.project)) as opened:
-        decided, refused = enqueue_notifications(opened, ways, results=results, decisions=made, triggers=triggers)
-        return max(_flush_outbox(opened, ways, decided, wait=wait, output_format=form), EXIT_UNDELIVERED if refused else 0)
+    triggers = build_gate_triggers(routes_file.routing, made, overrides)
+    with open_history(history, artifacts=artifacts, make=True, project=detect_project(routes_file.routing.project)) as opened:
+        decided, refused = enqueue_notifications(opened, routes_file, results=results, decisions=made, triggers=triggers)
+        return max(
+            _flush_outbox(opened, routes_file, decided, wait=wait, output_format=form), EXIT_UNDELIVERED if refused else 0
+        )
 
 
 def _flush_outbox(
@@ -120,9 +122,9 @@ def flush_command(routes: Path, history: str, artifacts: str | None, wait: str, 
 
     for text, option in ((wait, "--wait"), (lease, "--lease")):
         parse_duration_option(text, option=option)
-    ways = read_routes(routes)
-    with open_history(history, artifacts=artifacts, project=detect_project(ways.routing.project)) as opened:
-        return _flush_outbox(opened, ways, EnqueueResult(), wait=wait, lease=lease, output_format=form)
+    routes_file = read_routes(routes)
+    with open_history(history, artifacts=artifacts, project=detect_project(routes_file.routing.project)) as opened:
+        return _flush_outbox(opened, routes_file, EnqueueResult(), wait=wait, lease=lease, output_format=form)
 
 
 @click.command("watch", epilog="Example: meshkit-chaos notify watch --policy chaos-gate.yaml")
@@ -145,12 +147,12 @@ def watch_command(policy: Path, routes: Path, history: str, artifacts: str | Non
     cannot be delivered, not because a nightly run is missing.
     """
     parse_duration_option(wait, option="--wait")
-    ways = read_routes(routes)
-    decide = build_missing_nightly_trigger(ways.routing, policy, report=logger.info)
-    with open_history(history, artifacts=artifacts, make=True, project=detect_project(ways.routing.project)) as opened:
+    routes_file = read_routes(routes)
+    decide = build_missing_nightly_trigger(routes_file.routing, policy, report=logger.info)
+    with open_history(history, artifacts=artifacts, make=True, project=detect_project(routes_file.routing.project)) as opened:
         decided = enqueue(opened, decide)
         store_delivery_records(opened, decided.changed_keys)
-        return _flush_outbox(opened, ways, decided, wait=wait, output_format=form)
+        return _flush_outbox(opened, routes_file, decided, wait=wait, output_format=form)
 
 
 @click.command("test", epilog="Example: meshkit-chaos notify test chat --routes chaos-notify.yaml")
@@ -164,18 +166,18 @@ def test_command(channel: str, routes: Path, form: str) -> int:
     from meshkit_chaos.json_codec import to_plain_data  # noqa: PLC0415  # start-up time
     from meshkit_chaos.notify.delivery_types import Delivered  # noqa: PLC0415  # start-up time
 
-    ways = read_routes(routes)
-    names = [one.id for one in ways.routing.channels]
+    routes_file = read_routes(routes)
+    names = [one.id for one in routes_file.routing.channels]
     if channel not in names:
         raise UsageError(f"{routes} has no channel {channel!r}", hint=f"available: {', '.join(names)}")
-    sender = open_channel(ways, channel)
+    sender = open_channel(routes_file, channel)
     try:
-        outcome = sender.send(build_test_action(ways, channel), ())
+        outcome = sender.send(build_test_action(routes_file, channel), ())
     finally:
         sender.close()
     answer = {"channel": channel, "outcome": _OUTCOMES[type(outcome)], **to_plain_data(outcome)}
     if form == "json":
-        click.echo(ways.secrets.redact(format_json(answer)))
+        click.echo(routes_file.secrets.redact(format_json(answer)))
     else:
         logger.warning(_describe_outcome(channel, outcome))
     return 0 if isinstance(outcome, Delivered) else EXIT_UNDELIVERED

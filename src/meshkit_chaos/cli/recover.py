@@ -12,7 +12,7 @@ from meshkit_chaos.cli.options import ALLOW, FORMAT, VARS, format_json, parse_du
 from meshkit_chaos.errors import (
     EnvironmentDirty,
 )
-from meshkit_chaos.execution.recovery import Means, recover
+from meshkit_chaos.execution.recovery import RecoverCommandOptions, recover
 from meshkit_chaos.input_files import load_environment_file
 
 _NOTHING_TO_RECOVER: Final = (
@@ -71,15 +71,15 @@ def recover_command(
     if document is None and target is not None and target.endswith((".yaml", ".yml")) and Path(target).is_file():
         document, target = Path(target), None
     described = load_environment_file(document) if document is not None else None
-    means = Means(
+    recovery_options = RecoverCommandOptions(
         allow_commands=allow, description=described, variables=parse_key_values(given, option="--var"), accept=accepts
     )
-    told = recover(target, means, history=history, lease=lease_name, wait=waiting)
+    recovered = recover(target, recovery_options, history=history, lease=lease_name, wait=waiting)
     if form == "json":
-        click.echo(format_json([{"run": str(one.run), "left": list(one.left), "said": one.message} for one in told]))
+        click.echo(format_json([{"run": str(one.run), "left": list(one.left), "said": one.message} for one in recovered]))
     else:
-        for one in told:
+        for one in recovered:
             click.echo(f"{one.run}: {one.message}")
-        if not told:
+        if not recovered:
             click.echo(_NOTHING_TO_RECOVER if target is None and document is None else "nothing to recover")
-    return EnvironmentDirty.exit_code if any(one.left for one in told) else 0
+    return EnvironmentDirty.exit_code if any(one.left for one in recovered) else 0

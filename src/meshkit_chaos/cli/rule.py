@@ -40,12 +40,12 @@ def _find_rule(id_or_name: str) -> Rule:
     found = RULES.get(id_or_name.upper()) or by_name.get(id_or_name.lower())
     if found is not None:
         return found
-    near = (
+    close_matches = (
         close_names(id_or_name.upper(), list(RULES))
         if id_or_name.upper().startswith("MC")
         else close_names(id_or_name, list(by_name))
     )
-    hint = f"did you mean {near[0]}?" if near else "`meshkit-chaos rule` lists all rules"
+    hint = f"did you mean {close_matches[0]}?" if close_matches else "`meshkit-chaos rule` lists all rules"
     raise UsageError(f"there is no rule {id_or_name!r}", hint=hint)
 
 

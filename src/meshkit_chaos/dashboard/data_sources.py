@@ -133,13 +133,13 @@ class DataSources:
     deliveries: Callable[[int], tuple[Delivery, ...]] = no_deliveries
     gate: GateDecider = field(default_factory=GateDecider)
 
-    def page(self, template: str, *, here: str, title: str, **values: object) -> str:
+    def page(self, template: str, *, page_path: str, title: str, **values: object) -> str:
         """Render a template as an HTML page, adding the project name, the current time and the navigation."""
         generated_at = format_minute(self.clock.wall_ns())
         extra_pages = () if self.in_progress is None else ((paths.LIVE, "Live"),)
         return render_template(
             template,
-            here=here,
+            page_path=page_path,
             title=title,
             project=self.settings.project,
             generated_at=generated_at,

@@ -89,11 +89,11 @@ class Site:
         renderer = PAGES.get(path)
         return renderer(self._sources, path, parameters) if renderer is not None else None
 
-    def problem(self, here: str, status: int, error: str, hint: str) -> str:
+    def problem(self, page_path: str, status: int, error: str, hint: str) -> str:
         """Render an error page for an HTTP status, with links to the other pages. This does not read the history."""
         title, meaning = _ERROR_TEXTS[status]
         values = {"status": status, "meaning": meaning, "error": error, "hint": hint}
-        return self._sources.page("problem.html.j2", here=here, title=title, **values)
+        return self._sources.page("problem.html.j2", page_path=page_path, title=title, **values)
 
     def every(self, *, max_charts: int | None = None) -> Iterator[tuple[str, str]]:
         """Yield the path and HTML of every dashboard page, for a static export.

@@ -157,7 +157,10 @@ def collect_evidence_files(
             return
         found = reader.invocation(invocation.invocation)
         remaining -= sum(len(one.runs) for one in found[1]) if found is not None else 0
-        for path in (paths.evidence_url(invocation.invocation, here=""), paths.logs_url(invocation.invocation, here="")):
+        for path in (
+            paths.evidence_url(invocation.invocation, page_path=""),
+            paths.logs_url(invocation.invocation, page_path=""),
+        ):
             with contextlib.suppress(HistoryProblem):
                 if path and (file := download(path.removeprefix(EVIDENCE_FOLDER))) is not None:
                     yield path, file.data

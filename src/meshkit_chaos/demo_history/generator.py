@@ -70,7 +70,7 @@ class _SilentListener:
 
     def on_run_started(self, scenario: Scenario, number: int) -> None: ...
     def on_verdict(self, verdict: Verdict) -> None: ...
-    def refused(self, scenario: Scenario, reason: str) -> None: ...
+    def on_rejected(self, scenario: Scenario, reason: str) -> None: ...
 
 
 def generate_history(folder: Path, *, count: int, day: int | None) -> None:
@@ -125,7 +125,9 @@ class _Calendar:
 def _simulate_all_nights(scenario_file: Path, out: Path, calendar: _Calendar) -> None:
     """Simulate every nightly run of the calendar in parallel processes, each into its own directory in ``out``."""
     jobs = [
-        (scenario_file, out / night.name, night, calendar.start_time(night)) for _, ran in calendar.iter_days() for night in ran
+        (scenario_file, out / night.name, night, calendar.start_time(night))
+        for _, nights in calendar.iter_days()
+        for night in nights
     ]
     worker_count = min(_MAX_WORKERS, os.cpu_count() or 1)
     with ProcessPoolExecutor(worker_count, mp_context=get_context("spawn")) as workers:
@@ -172,7 +174,7 @@ def _simulate_run(plan: Plan, run: RunOf, night: Night, wall_clock: ManualClock)
     mesh = ScriptedEnvironment(
         plan.environment, behaviour, clock, marker=run.run, probes=unique_probes(plan.scenario.indicators)
     )
-    order = RunRequest(
+    request = RunRequest(
         run=run.run,
         plan=plan,
         folder=run.folder,
@@ -189,14 +191,14 @@ def _simulate_run(plan: Plan, run: RunOf, night: Night, wall_clock: ManualClock)
         flush_every_s=FLUSH_IN_VIRTUAL_TIME_S,
     )
     started = clock.monotonic_ns()
-    run_in_virtual_time(loop, _run_and_close(order, mesh, clock))
+    run_in_virtual_time(loop, _run_and_close(request, mesh, clock))
     wall_clock.advance_to(wall_clock.monotonic_ns() + clock.monotonic_ns() - started)
 
 
-async def _run_and_close(order: RunRequest, mesh: ScriptedEnvironment, clock: VirtualClock) -> None:
+async def _run_and_close(request: RunRequest, mesh: ScriptedEnvironment, clock: VirtualClock) -> None:
     """Execute one run, and close the simulated environment even if the run fails."""
     try:
-        await run_once(order, clock)
+        await run_once(request, clock)
     finally:
         await mesh.close()
 
@@ -215,26 +217,26 @@ def _replay_nights(folder: Path, results: Path, calendar: _Calendar) -> None:
         pipeline = _PostRunPipeline(
             history, DemoRepository(folder, at=clock.wall_ns()), notifier, folder / "chaos-gate-log.jsonl", clock
         )
-        for number, ran in calendar.iter_days():
-            for night in ran:
+        for number, nights in calendar.iter_days():
+            for night in nights:
                 _advance_clock(clock, calendar.start_time(night) + _IMPORT_DELAY)
-                pipeline.after(night, results / night.name)
+                pipeline.process_results(night, results / night.name)
                 shutil.rmtree(results / night.name)
             if calendar.scheduled_time(number) + _WATCH_DELAY <= calendar.now:
                 _advance_clock(clock, calendar.scheduled_time(number) + _WATCH_DELAY)
                 pipeline.check_missing_nightly(number)
             if number == OVERRIDE_NIGHT:
                 _advance_clock(clock, calendar.scheduled_time(number) + _OVERRIDE_DELAY)
-                pipeline.override_and_recheck(ran[0])
+                pipeline.override_and_recheck(nights[0])
         history.write_deliveries()
 
 
-def _advance_clock(clock: ManualClock, at: int) -> None:
+def _advance_clock(clock: ManualClock, wall_ns: int) -> None:
     """Advance a simulated clock to the wall-clock time ``wall_ns``, unless it is already past that time.
 
     A slow notification delivery may have moved the clock further.
     """
-    clock.advance_to(clock.monotonic_ns() + max(0, at - clock.wall_ns()))
+    clock.advance_to(clock.monotonic_ns() + max(0, wall_ns - clock.wall_ns()))
 
 
 class _PostRunPipeline:
@@ -249,7 +251,7 @@ class _PostRunPipeline:
         self._policy = repository.load_policy()
         self._log = GateLog(log)
 
-    def after(self, night: Night, results: Path) -> None:
+    def process_results(self, night: Night, results: Path) -> None:
         """Import a simulated nightly run's results, check the release gate if the run is recent, and send notifications."""
         self._notifier.import_results(results)
         if night.number >= NIGHT_COUNT - _GATED_NIGHTS:

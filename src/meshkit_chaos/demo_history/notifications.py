@@ -167,12 +167,12 @@ class DemoNotifier:
         for bug in observer.bugs:
             raise bug
 
-    def _drain_channel(self, courier: ChannelWorker) -> None:
+    def _drain_channel(self, worker: ChannelWorker) -> None:
         """Deliver one channel's notifications, advancing the simulated clock until none remain or the retry period ends."""
         from meshkit_chaos.notify.outbox_claims import Wait  # noqa: PLC0415  # start-up time
 
         deadline = self._clock.wall_ns() + _RETRY_PERIOD_NS
-        while (step := courier.step()) is not None:
+        while (step := worker.step()) is not None:
             pause = step.until - step.at if isinstance(step, Wait) else 10**8
             if self._clock.wall_ns() + pause > deadline:
                 return

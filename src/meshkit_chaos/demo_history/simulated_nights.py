@@ -26,7 +26,7 @@ VERSION_1_2_NIGHT: Final = 60
 """The night on which main becomes version 1.2, and 1.1 becomes a release branch."""
 RELEASE_NIGHTS: Final = (61, 65, 69, 73, 77, 81, 85, 88)
 """The nights on which the release branch is also tested."""
-STEP, CREEP, OFTEN = 62, 50, 70
+STEP_CHANGE_BUILD, GRADUAL_CHANGE_BUILD, FLAKY_BUILD = 62, 50, 70
 """Leaders are replaced twice as late; rebalancing takes 3 % longer each night; the replica fails every other time."""
 OVERRIDE_NIGHT: Final = 84
 """The night whose build receives an override for its slower rebalancing."""
@@ -84,10 +84,10 @@ class Night(Struct, frozen=True, kw_only=True):
 def list_nights(count: int = NIGHT_COUNT) -> tuple[Night, ...]:
     """Return the demo's simulated nightly runs of the last ``count`` days, oldest first."""
     first = NIGHT_COUNT - count
-    ran = [
+    nights = [
         night for number in range(first, NIGHT_COUNT) if number not in MISSING_NIGHTS for night in _build_nightly_runs(number)
     ]
-    return tuple(ran)
+    return tuple(nights)
 
 
 def _build_nightly_runs(number: int) -> tuple[Night, ...]:
@@ -110,10 +110,10 @@ def build_world(night: Night, scenario: str, repeat: int) -> World:
     """Return the simulated system's behaviour for one run, including how long it takes to recover from the fault."""
     noise = _pseudo_random(night, scenario, repeat)
     recovery_s = _TYPICAL_RECOVERY_S[scenario] * (0.85 + 0.3 * noise)
-    if scenario in ("leader-killed", "leader-paused") and night.build >= STEP:
+    if scenario in ("leader-killed", "leader-paused") and night.build >= STEP_CHANGE_BUILD:
         recovery_s *= 2
-    if scenario == "rebalanced-after-restart" and night.build >= CREEP:
-        recovery_s *= 1.03 ** (night.build - CREEP)
+    if scenario == "rebalanced-after-restart" and night.build >= GRADUAL_CHANGE_BUILD:
+        recovery_s *= 1.03 ** (night.build - GRADUAL_CHANGE_BUILD)
     if scenario == "replica-catches-up" and _should_replica_fail(night, repeat):
         recovery_s = 5.5
     outage = (WorldWindow(lasting=Duration(round(recovery_s * _SECOND))),)
@@ -131,7 +131,7 @@ def build_world(night: Night, scenario: str, repeat: int) -> World:
 
 def _should_replica_fail(night: Night, repeat: int) -> bool:
     """Return whether the flaky replica scenario fails in this run: 8% of runs at first, and 50% after its regression."""
-    return _pseudo_random(night, "fails", repeat) < (0.5 if night.build >= OFTEN else 0.08)
+    return _pseudo_random(night, "fails", repeat) < (0.5 if night.build >= FLAKY_BUILD else 0.08)
 
 
 def _pseudo_random(night: Night, label: str, repeat: int) -> float:

@@ -93,9 +93,9 @@ async def run_command(
     start = (program, *argv[1:]) if ledger is None else _wrap_in_launcher(program, argv, ledger, what=what)
     with _open_output_file() as out, _open_output_file() as errors:  # its children could hold a pipe open
         try:
-            async with reach.launch_prefix() as way:
+            async with reach.launch_prefix() as launch:
                 process = await asyncio.create_subprocess_exec(
-                    *((*way.words, start[0]) if way.words else ()),
+                    *((*launch.words, start[0]) if launch.words else ()),
                     *start,
                     env=dict(env),
                     cwd=folder,
@@ -103,7 +103,7 @@ async def run_command(
                     stdout=out,
                     stderr=errors,
                     start_new_session=True,
-                    pass_fds=way.descriptors,
+                    pass_fds=launch.descriptors,
                 )
         except (OSError, ValueError) as error:
             raise EnvironmentProblem(f"{what} cannot be run: {error}") from error

@@ -269,31 +269,31 @@ def kill_all(marker: str, *, within_s: float) -> tuple[MarkedProcess, ...]:
     not have the marker yet.
     """
     empty_scans = 0
-    left: tuple[MarkedProcess, ...] = ()
+    survivors: tuple[MarkedProcess, ...] = ()
     for _ in range(max(1, int(within_s / _POLL_S))):
         _unmarked_cache(marker).clear()  # teardown relies on nothing that was seen earlier
-        left = find_marked(marker)
-        for process in left:
+        survivors = find_marked(marker)
+        for process in survivors:
             signal_process(process, signal.SIGKILL)
-        empty_scans = 0 if left else empty_scans + 1
+        empty_scans = 0 if survivors else empty_scans + 1
         if empty_scans == 2:
             break
-        time.sleep(_POLL_S if left else 4 * _POLL_S)
-    return left
+        time.sleep(_POLL_S if survivors else 4 * _POLL_S)
+    return survivors
 
 
 def kill_processes(targets: Iterable[MarkedProcess], *, within_s: float) -> tuple[MarkedProcess, ...]:
     """SIGKILL the given processes, and return the ones that survive ``within_s`` or that this user may not signal."""
-    left = tuple(targets)
+    survivors = tuple(targets)
     for _ in range(max(1, int(within_s / _POLL_S))):
-        for process in left:
+        for process in survivors:
             with contextlib.suppress(PermissionError):
                 signal_process(process, signal.SIGKILL)
-        left = tuple(process for process in left if _is_alive(process))
-        if not left:
+        survivors = tuple(process for process in survivors if _is_alive(process))
+        if not survivors:
             break
         time.sleep(_POLL_S)
-    return left
+    return survivors
 
 
 def _is_alive(process: MarkedProcess) -> bool:

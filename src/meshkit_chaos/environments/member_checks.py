@@ -242,16 +242,16 @@ async def _run_command_check(check: CommandCheck, marker: str, reach: NetworkLoc
     marked = {MARKER_VARIABLE: marker} if marker else {}  # so that teardown kills it if nothing else can
     with _output_pipe() as (pipe, output):
         try:
-            async with reach.launch_prefix() as way:
+            async with reach.launch_prefix() as launch:
                 process = await asyncio.create_subprocess_exec(
-                    *((*way.words, check.argv[0]) if way.words else ()),
+                    *((*launch.words, check.argv[0]) if launch.words else ()),
                     *check.argv,
                     stdin=asyncio.subprocess.DEVNULL,
                     stdout=pipe,
                     stderr=pipe,
                     start_new_session=True,
                     env={**os.environ, **marked},
-                    pass_fds=way.descriptors,
+                    pass_fds=launch.descriptors,
                 )
         except (OSError, ValueError, EnvironmentProblem) as error:
             return not_checked(f"{check.argv[0]!r} cannot be run: {error}")

@@ -44,29 +44,29 @@ class HostLocation:
 class MemberLocation:
     """A connection origin inside a member's own network namespace, which network faults on the member do not affect."""
 
-    def __init__(self, lab: IsolatedNetwork, member: str) -> None:
-        self._lab = lab
+    def __init__(self, network: IsolatedNetwork, member: str) -> None:
+        self._network = network
         self._member = member
 
     async def connect(self, host: str, port: int) -> Streams:
-        return await self._lab.connect(host, port)
+        return await self._network.connect(host, port)
 
     def launch_prefix(self) -> AbstractAsyncContextManager[LaunchPrefix]:
-        return self._lab.launch_prefix(self._member)
+        return self._network.launch_prefix(self._member)
 
 
 class ClientLocation:
     """A connection origin in a client program's network namespace, so network faults between it and members apply."""
 
-    def __init__(self, lab: IsolatedNetwork, client: str) -> None:
-        self._lab = lab
+    def __init__(self, network: IsolatedNetwork, client: str) -> None:
+        self._network = network
         self._client = client
 
     async def connect(self, host: str, port: int) -> Streams:
-        return await self._lab.connect(host, port, origin=self._client)
+        return await self._network.connect(host, port, origin=self._client)
 
     def launch_prefix(self) -> AbstractAsyncContextManager[LaunchPrefix]:
-        return self._lab.launch_prefix(self._client)
+        return self._network.launch_prefix(self._client)
 
 
 HOST_LOCATION: Final = HostLocation()

@@ -71,7 +71,7 @@ class MemberSpec(Struct, frozen=True, kw_only=True):
 def ports_of(spec: MemberSpec) -> dict[str, int]:
     """Return a member's port numbers by port name."""
     found = ((name.partition("member.port."), text) for name, text in spec.values.items())
-    return {port: int(text) for (before, mark, port), text in found if mark and not before}
+    return {port: int(text) for (before, separator, port), text in found if separator and not before}
 
 
 class EnvironmentState(Struct, frozen=True, kw_only=True):

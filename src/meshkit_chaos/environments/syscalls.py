@@ -40,11 +40,11 @@ def memfd_create(name: str) -> int:
     return _call_libc("memfd_create", name.encode(), _MFD_CLOEXEC)
 
 
-def die_with_parent(parent: int, number: signal.Signals = signal.SIGKILL) -> None:
+def die_with_parent(parent: int, signum: signal.Signals = signal.SIGKILL) -> None:
     """Make the kernel signal this process when its ``parent`` process exits, or signal it now if that has happened."""
-    _call_libc("prctl", _PR_SET_PDEATHSIG, int(number), 0, 0, 0)
+    _call_libc("prctl", _PR_SET_PDEATHSIG, int(signum), 0, 0, 0)
     if os.getppid() != parent:
-        os.kill(os.getpid(), number)
+        os.kill(os.getpid(), signum)
 
 
 def _call_libc(name: str, *arguments: int | bytes | None) -> int:

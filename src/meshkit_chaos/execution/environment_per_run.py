@@ -11,7 +11,7 @@ from functools import partial
 from pathlib import Path
 from typing import Final, NotRequired, Protocol, TypedDict, Unpack
 
-from meshkit_chaos.campaign.scenario_loop import RunRequest as RunOf
+from meshkit_chaos.campaign.scenario_loop import RunRequest as ScheduledRun
 from meshkit_chaos.clock import Clock, SystemClock
 from meshkit_chaos.environments.command_allowlist import (
     NO_COMMANDS,
@@ -75,7 +75,7 @@ class RunTarget(Protocol):
         """
         ...
 
-    def execute(self, plan: Plan, run: RunOf) -> None:
+    def execute(self, plan: Plan, run: ScheduledRun) -> None:
         """Execute one run of the plan, and record it in the run's directory."""
         ...
 
@@ -91,7 +91,7 @@ class RunObservers:
     readers: tuple[Reader, ...] = ()
     on_second_signal: Callable[[], None] = field(default=lambda: None)
 
-    def run_in_process(self, work: Callable[[], None], run: RunOf) -> None:
+    def run_in_process(self, work: Callable[[], None], run: ScheduledRun) -> None:
         """Call ``work`` in a child process to execute a run, and pass the run's journal entries to the observing callbacks.
 
         This is used for runs on real members.
@@ -152,8 +152,8 @@ def build_sampler(
     )
 
 
-def build_run_order(
-    plan: Plan, environment: Environment, clock: Clock, run: RunOf, **target_fields: Unpack[TargetOrderFields]
+def build_run_request(
+    plan: Plan, environment: Environment, clock: Clock, run: ScheduledRun, **target_fields: Unpack[TargetOrderFields]
 ) -> RunRequest:
     """Build the request that holds everything needed to execute one run, including its sampler and annotator.
 
@@ -224,7 +224,7 @@ class DeployedRunTarget:
             (*environment_commands(self.description, used_by=scenarios), *scenario_commands(scenarios)), allow=allow
         )
 
-    def execute(self, plan: Plan, run: RunOf) -> None:
+    def execute(self, plan: Plan, run: ScheduledRun) -> None:
         """Check that this machine supports the environment and the plan, and execute one run in a child process."""
         if self._deploy_error is not None:
             raise self._deploy_error
@@ -235,14 +235,14 @@ class DeployedRunTarget:
         require_supported_faults(plan)
         self._observers.run_in_process(partial(self._deploy_and_run, plan, run), run)
 
-    def _deploy_and_run(self, plan: Plan, run: RunOf) -> None:
+    def _deploy_and_run(self, plan: Plan, run: ScheduledRun) -> None:
         """Deploy the environment, execute one run on it, and tear it down."""
         driver, clock = load_driver(self.description), SystemClock()
         request = _build_environment_request(
             self.description, run, variables=self._variables, allowed_commands=self._allowed_commands
         )
         environment = driver.prepare_deployment(replace(request, plan=plan))
-        order = build_run_order(
+        run_request = build_run_request(
             plan,
             environment,
             clock,
@@ -253,14 +253,14 @@ class DeployedRunTarget:
             collect_logs=lambda: driver.collect_logs(environment, run.folder / LOGS),
             redactor=self.redactor,
         )
-        asyncio.run(run_and_close(order, clock))
+        asyncio.run(run_and_close(run_request, clock))
 
     def close(self) -> None:
         """Do nothing, because no resources are held between runs."""
 
 
 def _build_environment_request(
-    description: EnvironmentDescription, run: RunOf, *, variables: dict[str, str], allowed_commands: Allowlist
+    description: EnvironmentDescription, run: ScheduledRun, *, variables: dict[str, str], allowed_commands: Allowlist
 ) -> EnvironmentRequest:
     """Return the parameters for creating a temporary environment that exists only for one run."""
     return EnvironmentRequest(
@@ -273,12 +273,12 @@ def _build_environment_request(
     )
 
 
-async def run_and_close(order: RunRequest, clock: Clock) -> None:
+async def run_and_close(request: RunRequest, clock: Clock) -> None:
     """Execute one run, and close its environment even if the run fails."""
     try:
-        await run_once(order, clock)
+        await run_once(request, clock)
     finally:
-        await order.environment.close()
+        await request.environment.close()
 
 
 class SimulatedRunTarget:
@@ -299,13 +299,13 @@ class SimulatedRunTarget:
                 f"a simulated environment cannot run commands, such as {uses[0]}", hint="choose a real environment with --env"
             )
 
-    def execute(self, plan: Plan, run: RunOf) -> None:
+    def execute(self, plan: Plan, run: ScheduledRun) -> None:
         """Execute one run against a new simulated environment, in virtual time."""
         loop = VirtualTimeLoop()
         clock = VirtualClock(loop)
         request = _build_environment_request(self.description, run, variables=self._variables, allowed_commands=NO_COMMANDS)
         environment = load_driver(self.description).create_simulation(request, clock)
-        order = build_run_order(
+        run_request = build_run_request(
             plan,
             environment,
             clock,
@@ -314,7 +314,7 @@ class SimulatedRunTarget:
             environment_id=self.description.name,
             environment_folder="environment",
         )
-        run_in_virtual_time(loop, run_and_close(replace(order, readers=self._observers.readers), clock))
+        run_in_virtual_time(loop, run_and_close(replace(run_request, readers=self._observers.readers), clock))
 
     def close(self) -> None:
         """Do nothing, because no resources are held between runs."""

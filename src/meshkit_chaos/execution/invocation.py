@@ -210,7 +210,7 @@ def hold_environment_lease(
         try:
             yield lease
         finally:
-            lease.dirty = run_target.left() if isinstance(run_target, PersistentRunTarget) else ""
+            lease.dirty = run_target.describe_dirty_state() if isinstance(run_target, PersistentRunTarget) else ""
 
 
 def execute_campaign(campaign: Campaign) -> InvocationVerdict | None:

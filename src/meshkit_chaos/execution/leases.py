@@ -85,7 +85,7 @@ class HeldLease:
             if self._run_in_progress:
                 os.kill(os.getpid(), signal.SIGTERM)
 
-    def give_back(self) -> None:
+    def release(self) -> None:
         """Release the lease on a shared environment.
 
         If the environment is broken, the lease is instead marked as dirty, so that the next holder on any machine knows.
@@ -163,7 +163,7 @@ def hold_lease(
             renewing.join(_RENEWAL_JOIN_TIMEOUT_S)
             if not renewing.is_alive():  # if the database hangs, let the lease expire instead
                 with contextlib.suppress(HistoryProblem):  # the lease then expires by itself
-                    held.give_back()
+                    held.release()
 
 
 def _repeat_while_held(lease: HeldLease, action: Callable[[], None], stop: threading.Event, interval_s: float) -> None:

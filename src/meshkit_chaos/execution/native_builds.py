@@ -75,13 +75,13 @@ def _run_builds(
     from meshkit_chaos.native.verify import host_platform  # noqa: PLC0415  # start-up time
 
     values = {f"var.{name}": text for name, text in merged_vars(description, variables).items()}
-    workplace = BuildContext(base=Path(description.path).parent, logs=out, seen=os.environ, clock=SystemClock())
+    context = BuildContext(base=Path(description.path).parent, logs=out, seen=os.environ, clock=SystemClock())
     results = []
     old_handlers = {number: signal.signal(number, signal.default_int_handler) for number in (signal.SIGTERM, signal.SIGHUP)}
     try:
         for binary in binaries:
             logger.info(f"{binary.name}: {' '.join(binary.build) or 'nothing to build'}")
-            results.append(build(binary, path=render(binary.path, values), context=workplace))
+            results.append(build(binary, path=render(binary.path, values), context=context))
     except KeyboardInterrupt:
         raise CannotRun("interrupted; the running build was killed, and no result was written") from None
     finally:

@@ -28,7 +28,7 @@ from meshkit_chaos.environments.persistent_registry import environment_folder
 from meshkit_chaos.environments.protocol import MustBeClaimed
 from meshkit_chaos.environments.state_directory import EnvironmentState, OpenRun, Quarantine
 from meshkit_chaos.errors import CannotRun, ChaosError, EnvironmentBusy, EnvironmentDirty, JournalDamaged, JournalUnwritable
-from meshkit_chaos.execution.environment_per_run import RunObservers, build_run_order, grant_commands
+from meshkit_chaos.execution.environment_per_run import RunObservers, build_run_request, grant_commands
 from meshkit_chaos.logs import logger
 from meshkit_chaos.network.http_clients import require_usable_certificates
 from meshkit_chaos.plan import Plan
@@ -124,7 +124,7 @@ class PersistentRunTarget:
         environment.allow(self._allowed_commands)
         marker = OpenRun(run=str(run.folder.absolute()), id=run.run)
         env_state.save_open_run(self._folder, marker)
-        order = build_run_order(
+        request = build_run_request(
             plan,
             environment,
             clock,
@@ -137,7 +137,7 @@ class PersistentRunTarget:
             follow_up=self._watchdog_cleanup,
         )
         try:
-            runner.run(run_once(order, clock))
+            runner.run(run_once(request, clock))
         except (JournalUnwritable, CannotRun):  # the run never started, so there is nothing to roll back
             mark_recovered(self._folder)
             raise
@@ -174,7 +174,7 @@ class PersistentRunTarget:
         """Set the command with which the watchdog releases the environment's lease if this process has died."""
         self._watchdog_cleanup = command.unless_this_process_lives()
 
-    def left(self) -> str:
+    def describe_dirty_state(self) -> str:
         """Describe what runs have left unrestored in the environment, or return an empty string if it is clean."""
         quarantine = env_state.load_quarantine(self._folder)
         if quarantine is not None:

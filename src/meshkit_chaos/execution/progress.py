@@ -78,7 +78,7 @@ class ProgressReporter:
         """Print the verdict of a finished run."""
         self._echo(f"          → {verdict.verdict}" + (", without its faults" if verdict.control else ""))
 
-    def refused(self, scenario: Scenario, reason: str) -> None:
+    def on_rejected(self, scenario: Scenario, reason: str) -> None:
         """Warn that a scenario cannot run, and why."""
         logger.warning(f"  {scenario.id} cannot run: {reason}")
 

@@ -49,7 +49,7 @@ _RUN_IN_PROGRESS: Final = "the run is still in progress, or its watchdog is roll
 
 
 @dataclass(frozen=True, kw_only=True)
-class Means:
+class RecoverCommandOptions:
     """The options of the ``recover`` command.
 
     ``description`` is the environment reloaded from its file. ``accept`` treats members that are up and ready as recovered,
@@ -76,7 +76,9 @@ class RecoveredRun:
     seen: bool = False
 
 
-def recover(target: str | None, options: Means, *, history: str, lease: str | None, wait: Duration) -> list[RecoveredRun]:
+def recover(
+    target: str | None, options: RecoverCommandOptions, *, history: str, lease: str | None, wait: Duration
+) -> list[RecoveredRun]:
     """Roll back the faults that crashed runs left behind, and return the result for each run.
 
     ``target`` is a run directory, a results directory or an environment id. By default, every registered environment is
@@ -116,7 +118,7 @@ def _describe_torn_down_run(run: Path) -> RecoveredRun:
 
 
 def _recover_under_lease(
-    run: Path, environment: Path | None, options: Means, *, history: str, lease_name: str | None, wait: Duration
+    run: Path, environment: Path | None, options: RecoverCommandOptions, *, history: str, lease_name: str | None, wait: Duration
 ) -> RecoveredRun:
     """Roll back a crashed run while holding the leases (locks that machines share) on its environment.
 
@@ -168,7 +170,9 @@ def _find_lease_names(run: Path, environment: Path | None) -> Iterator[str]:
         return
 
 
-def _recover_run(run: Path, environment: Path | None, options: Means, *, wait: Duration, known_dirty: bool) -> RecoveredRun:
+def _recover_run(
+    run: Path, environment: Path | None, options: RecoverCommandOptions, *, wait: Duration, known_dirty: bool
+) -> RecoveredRun:
     """Roll back one run, waiting up to ``wait`` if it is still in progress. Errors are returned in the result."""
 
     def try_rollback() -> RecoveryResult:
@@ -194,7 +198,7 @@ def _recover_run(run: Path, environment: Path | None, options: Means, *, wait: D
     return RecoveredRun(run=run, message="rolled back; the environment is clean" if outcome.acted else "nothing to roll back")
 
 
-def _roll_back(run: Path, environment: Path | None, options: Means, *, known_dirty: bool) -> RecoveryResult:
+def _roll_back(run: Path, environment: Path | None, options: RecoverCommandOptions, *, known_dirty: bool) -> RecoveryResult:
     """Roll back a run from its journal. If the journal is missing, inspect the environment's current state instead."""
     if options.description is not None:
         _reregister_environment(options.description, environment, options)
@@ -202,7 +206,7 @@ def _roll_back(run: Path, environment: Path | None, options: Means, *, known_dir
         if options.accept:
             return asyncio.run(accept_current_state(environment))
         known_dirty = known_dirty or bool(_read_recovery_markers(environment))
-        return asyncio.run(recover_without_journal(environment, run, broken=known_dirty))
+        return asyncio.run(recover_without_journal(environment, run, known_dirty=known_dirty))
     _register_from_journal(run, options)
     outcome = asyncio.run(undo_run(run, SystemClock(), RecoveryOptions(writer="recover", reason="the recover command was run")))
     if outcome.left and options.accept and (started := read_events(run).started) is not None and not started.deployed:
@@ -210,7 +214,9 @@ def _roll_back(run: Path, environment: Path | None, options: Means, *, known_dir
     return outcome
 
 
-def _reregister_environment(description: EnvironmentDescription, state_dir: Path | None, options: Means) -> None:
+def _reregister_environment(
+    description: EnvironmentDescription, state_dir: Path | None, options: RecoverCommandOptions
+) -> None:
     """Register the environment again with updated actions or addresses, keeping its pending rollback state."""
     name = state_dir.name if state_dir is not None else description.name
     attach_environment(
@@ -223,7 +229,7 @@ def _reregister_environment(description: EnvironmentDescription, state_dir: Path
     )
 
 
-def _register_from_journal(run: Path, options: Means) -> None:
+def _register_from_journal(run: Path, options: RecoverCommandOptions) -> None:
     """Register an externally managed environment again from a run's journal, if its saved state is gone.
 
     This makes it possible to roll the run back. The environment's commands must be allowed again. Raises EnvironmentDirty if
@@ -328,7 +334,7 @@ def _read_recovery_markers(folder: Path) -> list[Quarantine | OpenRun]:
 
     One records that a run did not restore the environment, and the other that a run has started but not finished.
     """
-    return [note for note in (load_quarantine(folder), load_open_run(folder)) if note is not None]
+    return [marker for marker in (load_quarantine(folder), load_open_run(folder)) if marker is not None]
 
 
 def find_runs_to_recover(out: Path) -> list[Path]:

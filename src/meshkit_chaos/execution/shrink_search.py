@@ -86,7 +86,7 @@ def shrink_run(
             resume=options.resume,
         )
         with closing(attempts):
-            questions = ShrinkConfig(
+            config = ShrinkConfig(
                 is_valid=_make_interruptible(stopped, _build_candidate_validator(scenario, run_target, failed.seed)),
                 attempt=_make_interruptible(stopped, attempts.search),
                 confirm_attempt=_make_interruptible(stopped, attempts.confirm),
@@ -95,7 +95,7 @@ def shrink_run(
                 first=options.first,
                 confirm_runs=options.confirmation_runs,
             )
-            return shrink(scenario, questions), attempts
+            return shrink(scenario, config), attempts
 
 
 def read_failed_run(run_dir: Path, objective: str | None) -> FailedRun:
@@ -321,7 +321,7 @@ class _QuietListener:
 
     def on_run_started(self, scenario: Scenario, number: int) -> None: ...
     def on_verdict(self, verdict: Verdict) -> None: ...
-    def refused(self, scenario: Scenario, reason: str) -> None:
+    def on_rejected(self, scenario: Scenario, reason: str) -> None:
         """Warn that a scenario cannot run, and why."""
         logger.warning(f"  {scenario.id} cannot run: {reason}")
 
@@ -340,10 +340,10 @@ class _SearchLogger:
         if test is not None:
             logger.info(test.describe())
 
-    def on_decision(self, what: str, kept: bool, failures: int, runs: int) -> None:
+    def on_decision(self, description: str, kept: bool, failures: int, runs: int) -> None:
         """Log whether a simplified scenario still fails (``kept``), and in how many of its runs.
 
         ``what`` describes the simplification.
         """
         sign = "✓ still fails" if kept else "✗ no longer  "
-        logger.info(f"{self._attempts.made:4} runs  {sign}  {failures} of {runs}  {what}")
+        logger.info(f"{self._attempts.made:4} runs  {sign}  {failures} of {runs}  {description}")

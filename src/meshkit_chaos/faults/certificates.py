@@ -49,7 +49,9 @@ _TRUSTS: Final = Parameter(
 )
 
 
-def _certificate_fault(kind: str, variant: CertificateVariant, summary: str, effect: str, *more: Parameter) -> Fault:
+def _certificate_fault(
+    kind: str, variant: CertificateVariant, summary: str, effect: str, *extra_parameters: Parameter
+) -> Fault:
     """Define a fault that replaces a member's TLS certificate with a ``variant``, such as an expired one.
 
     ``kind`` is the fault's name. ``summary`` and ``effect`` (how a client reacts) are for its documentation.
@@ -76,7 +78,7 @@ def _certificate_fault(kind: str, variant: CertificateVariant, summary: str, eff
         effect=make_condition_effect("replace-certificate", _make_certificate_check(variant)),
         effect_doc=f"a new TLS handshake returns the new certificate, and {effect}",
         example=f"- fault: {kind}\n  target: {{count: 1}}\n  with: {{reconnect: true}}\n  hold: 10s",
-        parameters=(*more, _RECONNECT, _RESTART),
+        parameters=(*extra_parameters, _RECONNECT, _RESTART),
         silences=False,
         may_end=True,
         strains=True,

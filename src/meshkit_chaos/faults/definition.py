@@ -83,11 +83,11 @@ class Aim:
         if name not in self.parameters:
             return ()
         found: set[str] = set()
-        for one in names_in(self.text(name)):
-            if one not in self.roles and one not in self.everyone:
-                raise ValueError(f"{name}: {one!r} is not a member, client, dependency or role")
-            found |= self.roles.get(one, frozenset({one}))
-        return tuple(one for one in self.everyone if one in found)
+        for listed_name in names_in(self.text(name)):
+            if listed_name not in self.roles and listed_name not in self.everyone:
+                raise ValueError(f"{name}: {listed_name!r} is not a member, client, dependency or role")
+            found |= self.roles.get(listed_name, frozenset({listed_name}))
+        return tuple(listed_name for listed_name in self.everyone if listed_name in found)
 
     def drawn(self, among: tuple[str, ...], count: int) -> tuple[str, ...]:
         """Choose ``count`` of the member names in ``among`` at random, and return them in their original order.

@@ -85,7 +85,7 @@ def verify_log(data: bytes, *, head: str = "") -> VerifiedLog:
             problems.append(f"line {number} is not a valid entry")
             before = ""
             continue
-        problems += _check_entry(entry, line, number=number, before=before)
+        problems += _check_entry(entry, line, line_number=number, previous_hash=before)
         before = entry.hash
         entries.append(entry)
     problems += _check_saved_head(entries, head.strip().lower())
@@ -108,15 +108,15 @@ def _check_saved_head(entries: list[LogEntry], head: str) -> list[str]:
     return [f"no entry has the hash {head}, so the log was altered or truncated after that head was saved"]
 
 
-def _check_entry(entry: LogEntry, line: bytes, *, number: int, before: str) -> list[str]:
+def _check_entry(entry: LogEntry, line: bytes, *, line_number: int, previous_hash: str) -> list[str]:
     """Check one gate log entry's sequence number, link to the previous entry and own hash, and return the problems."""
     found = []
-    if entry.seq != number - 1:
-        found.append(f"line {number} has seq {entry.seq}; expected {number - 1}")
-    if entry.before != before:
-        found.append(f"line {number} does not contain the hash of the previous line")
+    if entry.seq != line_number - 1:
+        found.append(f"line {line_number} has seq {entry.seq}; expected {line_number - 1}")
+    if entry.before != previous_hash:
+        found.append(f"line {line_number} does not contain the hash of the previous line")
     if seal_entry(entry).hash != entry.hash or encode(entry) != line:
-        found.append(f"line {number} was altered: its hash does not match")
+        found.append(f"line {line_number} was altered: its hash does not match")
     return found
 
 

@@ -46,15 +46,15 @@ class Backtest(Struct, frozen=True, kw_only=True):
     def sentence(self) -> str:
         """A one-line summary of how many invocations would have been blocked, and why."""
         blocked = self.blocked
-        real = sum(one.decision.exit_code == BLOCKED for one in blocked)
-        share = f"would have blocked {len(blocked)} of {format_count(len(self.replayed), 'invocation')}"
+        failed = sum(one.decision.exit_code == BLOCKED for one in blocked)
+        summary = f"would have blocked {len(blocked)} of {format_count(len(self.replayed), 'invocation')}"
         why = (
-            f": {real} because of a failure or a regression, {len(blocked) - real} because of missing results"
+            f": {failed} because of a failure or a regression, {len(blocked) - failed} because of missing results"
             if blocked
             else ""
         )
-        apart = f"; {self.unknown} more were skipped because they do not identify a build" if self.unknown else ""
-        return share + why + apart
+        skipped = f"; {self.unknown} more were skipped because they do not identify a build" if self.unknown else ""
+        return summary + why + skipped
 
 
 def run_backtest(

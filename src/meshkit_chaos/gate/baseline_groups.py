@@ -23,28 +23,32 @@ from meshkit_chaos.slo import Ratio
 from meshkit_chaos.text_formatting import format_count, format_duration
 
 
-def describe_missing_runs(comparisons: Sequence[Comparison], own: Sequence[PastScenario], rules: Regression) -> str:
+def describe_missing_runs(comparisons: Sequence[Comparison], build_results: Sequence[PastScenario], rules: Regression) -> str:
     """Describe how many more runs of the build, or of the baseline, are needed to detect a regression.
 
     ``comparisons`` are of one objective, and all of them are underpowered.
     """
     if not comparisons:
-        over = " or ".join(format_duration(window) for window in distinct_windows(own) if window > 0)
-        alike = f" with the same injection window of {over}" if over else ""
-        return f"no earlier release has {format_count(rules.baseline.at_least, 'run')} of this scenario{alike}"
-    new = sum(len(one.runs) for one in own)
+        windows = " or ".join(format_duration(window) for window in distinct_windows(build_results) if window > 0)
+        same_window = f" with the same injection window of {windows}" if windows else ""
+        return f"no earlier release has {format_count(rules.baseline.at_least, 'run')} of this scenario{same_window}"
+    new = sum(len(one.runs) for one in build_results)
     best = max(comparisons, key=lambda one: one.old)
-    old = next(
+    old_needed = next(
         (count for count in range(best.old, MAX_BASELINE_RUNS + 1) if _can_detect_regression(best.level, count, new, rules)),
         None,
     )
-    if old is not None:
-        return f"{best.release} has {format_count(best.old, 'run')}, and {old} are needed"
-    more = next(
+    if old_needed is not None:
+        return f"{best.release} has {format_count(best.old, 'run')}, and {old_needed} are needed"
+    new_needed = next(
         (count for count in range(new, MAX_BASELINE_RUNS + 1) if _can_detect_regression(best.level, best.old, count, rules)),
         None,
     )
-    needed = f", and {more} are needed" if more is not None else ", and no number of runs is enough with so few baseline runs"
+    needed = (
+        f", and {new_needed} are needed"
+        if new_needed is not None
+        else ", and no number of runs is enough with so few baseline runs"
+    )
     return f"this build has {format_count(new, 'run')}{needed}"
 
 

@@ -36,7 +36,7 @@ def restrict_to_branch(
 
     Scenarios that the build failed stay required.
     """
-    every = dict.fromkeys(name for selection in evidence.asked for name in selection.scenarios)
+    every = dict.fromkeys(name for selection in evidence.selections for name in selection.scenarios)
     lookup, branches = BranchScenarioLookup(reader, sources, policy.trunks), candidate_branches(evidence, policy, subject)
     present = {name: lookup.exists_on_any(name, branches) for name in every if not _is_required_regardless(evidence, name)}
     absent = frozenset(name for name, has in present.items() if has is False)
@@ -44,7 +44,7 @@ def restrict_to_branch(
     ran_as = _find_tested_ids(evidence, renames)
     absent -= set(ran_as.values())
     selection = tuple(
-        _remove_absent(_rename_scenarios(_rename_scenarios(one, renames), ran_as), absent) for one in evidence.asked
+        _remove_absent(_rename_scenarios(_rename_scenarios(one, renames), ran_as), absent) for one in evidence.selections
     )
     left = {name for one in selection for name in one.scenarios}
     where = branches[0] if branches else "the protected branch"
@@ -52,9 +52,16 @@ def restrict_to_branch(
     if evidence.tested:
         unsure = (name for name, has in present.items() if has is None and name not in evidence.tested)
         remedies |= dict.fromkeys(unsure, _UNKNOWN_BRANCH_REMEDY.format(where))
-    not_there = tuple(sorted(absent - left - renames.keys()))
+    not_required = tuple(sorted(absent - left - renames.keys()))
     stands_for = {old_id: name for name, old_id in ran_as.items()}
-    return structs.replace(evidence, asked=selection, not_there=not_there, ways=remedies, belongs=where, stands_for=stands_for)
+    return structs.replace(
+        evidence,
+        selections=selection,
+        absent_from_branch=not_required,
+        branch_remedies=remedies,
+        belongs=where,
+        stands_for=stands_for,
+    )
 
 
 def _find_tested_ids(evidence: Evidence, renames: dict[str, str]) -> dict[str, str]:
@@ -63,7 +70,7 @@ def _find_tested_ids(evidence: Evidence, renames: dict[str, str]) -> dict[str, s
     The result maps the id in git to the id that was run. Each id that was run is assigned to at most one scenario.
     """
     files, found = evidence.files, dict[str, str]()
-    wanted = dict.fromkeys(renames.get(name, name) for selection in evidence.asked for name in selection.scenarios)
+    wanted = dict.fromkeys(renames.get(name, name) for selection in evidence.selections for name in selection.scenarios)
     for name in wanted:
         if files is not None and name not in evidence.tested and files.find(name) is not None:
             others = (one for one in evidence.names.get(name, ()) if one in evidence.tested and files.find(one) is None)
@@ -117,9 +124,9 @@ class BranchScenarioLookup:
     def __init__(self, reader: HistoryReader, sources: ScenarioSources, trunks: tuple[str, ...] = ()) -> None:
         self._reader = reader
         self._trunks = trunks
-        self._forms = sources
+        self._sources = sources
         self._recorded = cache(sources.recorded)
-        self._runs = cache(self._recent_invocations)
+        self._invocations = cache(self._recent_invocations)
 
     def exists_on_any(self, scenario: str, branches: tuple[str, ...]) -> bool | None:
         """Return whether a scenario exists on the first of ``branches`` for which that is known, or None."""
@@ -127,12 +134,12 @@ class BranchScenarioLookup:
 
     def exists_on(self, scenario: str, branch: str) -> bool | None:
         """Return whether a scenario exists on a branch, or None if neither git nor the history shows it."""
-        if (files := self._forms.files(branch)) is not None and files.find(scenario) is not None:
+        if (files := self._sources.files(branch)) is not None and files.find(scenario) is not None:
             return True
         file = self._last_scenario_file(scenario, branch)
         if not file:
             return None
-        found = self._forms.holds(file, scenario, branch)
+        found = self._sources.holds(file, scenario, branch)
         if found is None and files is not None and files.defined and self._ran_only_on_other_branches(scenario, branch):
             return False
         return self._infer_from_runs(file, scenario, branch) if found is None else found
@@ -142,11 +149,13 @@ class BranchScenarioLookup:
 
         An example is a scenario whose file was added by a pull request.
         """
-        here = (branch, *self._trunks)
-        if any(self._reader.results(ResultQuery(scenarios=(scenario,), subject={"branch": one}, newest=1)) for one in here):
+        own_branches = (branch, *self._trunks)
+        if any(
+            self._reader.results(ResultQuery(scenarios=(scenario,), subject={"branch": one}, newest=1)) for one in own_branches
+        ):
             return False
         results = self._reader.results(ResultQuery(scenarios=(scenario,), newest=MAX_SEARCHED_INVOCATIONS, invalidated=True))
-        return all(one.subject.keys() & {"branch", "tag"} and one.subject.get("branch") not in here for one in results)
+        return all(one.subject.keys() & {"branch", "tag"} and one.subject.get("branch") not in own_branches for one in results)
 
     def _last_scenario_file(self, scenario: str, branch: str) -> str:
         """Return the file from which a scenario last ran, preferring runs on ``branch``. Empty if unknown."""
@@ -162,7 +171,7 @@ class BranchScenarioLookup:
 
         True if the newest invocation included it, False if the whole file has since run without it, and otherwise None.
         """
-        for index, invocation in enumerate(self._runs(branch)):
+        for index, invocation in enumerate(self._invocations(branch)):
             if scenario in invocation.announced:
                 return True if index == 0 else None
             ran = self._recorded(invocation.invocation)

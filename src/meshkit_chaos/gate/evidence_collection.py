@@ -56,33 +56,33 @@ class SelectedScenarios(Struct, frozen=True, kw_only=True):
 class Evidence(Struct, frozen=True, kw_only=True):
     """Everything from the history that one gate decision needs. Mappings are by scenario unless noted.
 
-    ``asked``: the scenarios that each requirement selects. ``tested``: the build's results, newest first. ``vanished``: the
-    build's invocations that announced a scenario but have no result for it. ``set_aside``: the build's results that were marked
-    as invalid. ``simulated``: the build's invocations with simulated members. ``against``: further failures that count against
-    the build.
+    ``selections``: the scenarios that each requirement selects. ``tested``: the build's results, newest first. ``vanished``:
+    the build's invocations that announced a scenario but have no result for it. ``set_aside``: the build's results that were
+    marked as invalid. ``simulated``: the build's invocations with simulated members. ``against``: further failures that count
+    against the build.
 
     ``trail``: the newest results of any build, for scenarios that may block. It affects no outcome, and only shows when a
     problem began. ``baseline``: the candidates for a comparison, newest first. ``nights``: recent nightly results of scenarios
     with a limit on failures. ``seen_failing``: the scenarios that have failed at least once. ``names``: the other ids of
     renamed scenarios.
 
-    ``exercised``: by module, when it was last tested with a fault, or None if never. ``nightly_expected``, ``nightly_came`` and
-    ``nightly_silent``: when the nightly run was due, whether it reported, and which clusters did not.
+    ``exercised``: by module, when it was last tested with a fault, or None if never. ``nightly_expected``, ``nightly_arrived``
+    and ``nightly_silent``: when the nightly run was due, whether it reported, and which clusters did not.
 
     ``eased``: the scenarios that are less strict in the build than on the protected branch. ``unread``: the scenarios whose
-    strictness is unknown because their record cannot be read. ``not_there``: the scenarios that are not required because
-    ``belongs``, the build's protected branch, lacks them. ``ways``: the remedy for a required scenario that the branch may lack
-    too.
+    strictness is unknown because their record cannot be read. ``absent_from_branch``: the scenarios that are not required
+    because ``belongs``, the build's protected branch, lacks them. ``branch_remedies``: the remedy for a required scenario that
+    the branch may lack too.
     """
 
-    asked: tuple[SelectedScenarios, ...]
+    selections: tuple[SelectedScenarios, ...]
     tested: dict[str, tuple[PastScenario, ...]]
     vanished: dict[str, tuple[PastInvocation, ...]]
     trail: dict[str, tuple[PastScenario, ...]]
     baseline: dict[str, tuple[PastScenario, ...]]
     exercised: dict[str, int | None]
     nightly_expected: int | None
-    nightly_came: bool
+    nightly_arrived: bool
     nightly_silent: tuple[str, ...] = ()
     seen_failing: frozenset[str]
     set_aside: dict[str, tuple[PastScenario, ...]] = {}
@@ -95,9 +95,9 @@ class Evidence(Struct, frozen=True, kw_only=True):
     """Whether records are compared with the scenario definitions on a protected branch."""
     against: dict[str, tuple[AttributedFailure, ...]] = {}
     nights: dict[str, tuple[PastScenario, ...]] = {}
-    not_there: tuple[str, ...] = ()
+    absent_from_branch: tuple[str, ...] = ()
     belongs: str = ""
-    ways: dict[str, str] = {}
+    branch_remedies: dict[str, str] = {}
     names: dict[str, tuple[str, ...]] = {}
     files: ScenarioFiles | None = None
     """The scenario files that define what is required, if git knows them."""
@@ -162,15 +162,15 @@ def gather_evidence(
     at = last_due_time(policy.nightly, now=now) if policy.nightly else None
     nightlies = _load_nightly_invocations(reader, policy, at, now=now)
     return Evidence(
-        asked=selections,
+        selections=selections,
         tested=tested,
         set_aside=_group_by_scenario(one for one in found if not one.counts),
         vanished=_find_vanished_results(reader, subject, recent, found=found),
-        trail=_load_trail(reader, suspects, tested, selections),
+        trail=_load_preceding_results(reader, suspects, tested, selections),
         baseline=_load_baseline(reader, policy, subject, selections=selections, renamed=renamed, now=now),
         exercised=_last_exercised_times(reader, policy, known, now=now),
         nightly_expected=at,
-        nightly_came=bool(nightlies),
+        nightly_arrived=bool(nightlies),
         nightly_silent=missing_clusters(policy.nightly, nightlies) if policy.nightly else (),
         seen_failing=frozenset(name for name in scenarios if not failed.isdisjoint((name, *names.get(name, ())))),
         simulated=frozenset(one.invocation for one in found if one.simulated),
@@ -231,9 +231,9 @@ def _with_other_ids(scenarios: Iterable[str], names: Mapping[str, tuple[str, ...
     return tuple(dict.fromkeys(other for name in scenarios for other in (name, *names.get(name, ()))))
 
 
-def _load_trail(
+def _load_preceding_results(
     reader: HistoryReader,
-    suspects: tuple[str, ...],
+    not_passed: tuple[str, ...],
     tested: dict[str, tuple[PastScenario, ...]],
     selections: tuple[SelectedScenarios, ...],
 ) -> dict[str, tuple[PastScenario, ...]]:
@@ -243,7 +243,7 @@ def _load_trail(
     """
     until: dict[int | None, list[str]] = {}
     queries = []
-    for name in suspects:
+    for name in not_passed:
         own = tested.get(name)
         until.setdefault(own[0].at + 1 if own else None, []).append(name)
         failed = next((selection for selection in own or () if selection.verdict == "fail"), None)
@@ -253,15 +253,15 @@ def _load_trail(
                     cluster_of(failed), ResultQuery(scenarios=(name,), before=failed.at + 1, newest=TRAIL_LENGTH)
                 )
             )
-    lacking: dict[str, dict[str, None]] = {}
+    missing_by_cluster: dict[str, dict[str, None]] = {}
     for selection in selections:
         for cluster, name in product(selection.requirement.clusters, selection.scenarios):
             if cluster not in map(cluster_of, tested.get(name, ())):
-                lacking.setdefault(cluster, {})[name] = None
+                missing_by_cluster.setdefault(cluster, {})[name] = None
     # Earlier runs in a cluster show which environment a suggested command must use there.
     queries += [
         restrict_to_cluster(cluster, ResultQuery(scenarios=tuple(names), newest=MAX_EARLIER_RESULTS))
-        for cluster, names in lacking.items()
+        for cluster, names in missing_by_cluster.items()
     ]
     queries += [ResultQuery(scenarios=tuple(names), before=before, newest=TRAIL_LENGTH) for before, names in until.items()]
     return _group_by_scenario(
@@ -308,9 +308,10 @@ def _load_commit_results(reader: HistoryReader, subject: Subject) -> tuple[PastS
     """
     given = subject.commit.lower()
     short = MIN_HASH_LENGTH <= len(given) < _FULL_HASH_LENGTH and not subject.aliases
-    stated = {one.subject.get("commit", "") for one in reader.invocations()} if short else set[str]()
+    stored_commits = {one.subject.get("commit", "") for one in reader.invocations()} if short else set[str]()
     found = (
-        reader.results(ResultQuery(subject={"commit": name}, invalidated=True)) for name in subject.commit_spellings(stated)
+        reader.results(ResultQuery(subject={"commit": name}, invalidated=True))
+        for name in subject.commit_spellings(stored_commits)
     )
     return tuple(one for results in found for one in results)
 
@@ -354,8 +355,8 @@ def _load_failures(reader: HistoryReader, policy: Policy, scenarios: tuple[str, 
 
 def _find_unknown_scenarios(recent: tuple[PastInvocation, ...], subject: Subject, known: set[str]) -> tuple[str, ...]:
     """Return the scenarios that the build's invocations planned to run, but that have no result at all in the history."""
-    announced = (name for one in recent if subject.announced_by(one) for name in one.announced)
-    return tuple(dict.fromkeys(name for name in announced if name not in known))
+    planned = (name for one in recent if subject.announced_by(one) for name in one.announced)
+    return tuple(dict.fromkeys(name for name in planned if name not in known))
 
 
 def _group_by_scenario(results: Iterable[PastScenario]) -> dict[str, tuple[PastScenario, ...]]:

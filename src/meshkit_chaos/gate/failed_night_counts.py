@@ -26,11 +26,11 @@ def tally_nights(results: Iterable[PastScenario], limit: FailureLimit, *, now: i
     Returns the newest failure of each night with a failure, newest first, and the number of nights with any result.
     """
     since = first_night_start(limit, now=now)
-    tried = [one for one in results if since <= one.at]
-    failed = {_night_number(one.at): one for one in sorted(tried, key=lambda one: one.at) if one.verdict == "fail"}
-    return tuple(failed[night] for night in sorted(failed, reverse=True)), len({_night_number(one.at) for one in tried})
+    recent = [one for one in results if since <= one.at]
+    failed = {_night_number(one.at): one for one in sorted(recent, key=lambda one: one.at) if one.verdict == "fail"}
+    return tuple(failed[night] for night in sorted(failed, reverse=True)), len({_night_number(one.at) for one in recent})
 
 
-def _night_number(at: int) -> int:
+def _night_number(time_ns: int) -> int:
     """Return the index, counted from the epoch, of the 24 hours from noon to noon UTC that contain a time."""
-    return (at - 12 * _HOUR) // _DAY
+    return (time_ns - 12 * _HOUR) // _DAY

@@ -36,12 +36,12 @@ _ONE_NIGHT_NS = 86_400 * 10**9
 def check_failure_rate(case: RequiredScenario, policy: Policy) -> Item | None:
     """Return a failed gate check if a scenario that the build passed has failed in too many recent nightly runs."""
     limit = effective_failure_limit(case)
-    failed, tried = find_failed_nights(case, policy)
+    failed, nights_run = find_failed_nights(case, policy)
     if limit is None or len(failed) <= limit.at_most or case.nightly_overrides:
         return None
     since = format_utc_minute(first_night_start(limit, now=case.now))
     sentence = (
-        f"it failed on {len(failed)} of {format_count(tried, 'night')} since {since}, most recently at "
+        f"it failed on {len(failed)} of {format_count(nights_run, 'night')} since {since}, most recently at "
         f"{format_utc_minute(failed[0].at)}"
     )
     sentence += f" in {cluster_of(failed[0])}" if cluster_of(failed[0]) else ""
@@ -93,12 +93,12 @@ def _weakest_fix_evidence(case: RequiredScenario, policy: Policy, limit: Failure
     The result is the number of fault injections that have passed since the failure, the period in ns over which their injection
     times must be spread, and the cluster. The cluster is empty unless it must pass separately.
     """
-    counting, since = _relevant_nightly_results(case, policy), first_night_start(limit, now=case.now)
-    failing = {cluster_of(one) for one in counting if one.verdict == "fail" and one.at >= since}
+    relevant, since = _relevant_nightly_results(case, policy), first_night_start(limit, now=case.now)
+    failing = {cluster_of(one) for one in relevant if one.verdict == "fail" and one.at >= since}
     required = case.defined.scenario.spread.ns if case.defined is not None else 0  # `--spread` cannot widen it
     found = []
     for cluster in (*sorted(failing.intersection(case.requirement.clusters)), ""):
-        own, every = ([one for one in results if cluster in ("", cluster_of(one))] for results in (case.own, counting))
+        own, every = ([one for one in results if cluster in ("", cluster_of(one))] for results in (case.own, relevant))
         window = min(last_failure_window(every), required) if required else last_failure_window(every)
         related = _results_leading_to(case.subject, case.without_weaker_runs(every))
         found.append((count_passes_since_failure(case.without_weaker_runs(own), related, window), window, cluster))
@@ -168,21 +168,21 @@ def _relevant_nightly_results(case: RequiredScenario, policy: Policy) -> Sequenc
     offsets count, evaluated with the current limits.
     """
     own = case.subject.branch or (case.newest.subject.get("branch", "") if case.newest is not None else "")
-    alone = bool(own) and policy.protects(own)
+    is_protected = bool(own) and policy.protects(own)
 
     def is_relevant(result: PastScenario) -> bool:
         """Return whether a result belongs to the history of the build's branch."""
         branch = result.subject.get("branch", "")
         if result.verdict == "fail" and case.subject.distance(result) is not None:
             return True
-        if not alone:
+        if not is_protected:
             return branch in ("", own) or policy.protects(branch)
         of_default = branch in policy.default_branches or not result.subject.keys() & {"branch", "tag"}
         inherited = own in policy.default_branches or result.at <= case.subject.forked + _ONE_NIGHT_NS
         return branch == own or (of_default and inherited)
 
-    counting = list(filter(is_relevant, case.nights))
-    return counting if case.requirement.failures is not None else results_with_offsets(apply_current_limits(counting, case.own))
+    relevant = list(filter(is_relevant, case.nights))
+    return relevant if case.requirement.failures is not None else results_with_offsets(apply_current_limits(relevant, case.own))
 
 
 def apply_nightly_overrides(item: Item, case: RequiredScenario) -> Item:

@@ -29,14 +29,14 @@ def find_streak_bounds(case: RequiredScenario, code: ItemCode) -> tuple[Sighting
 
 
 def _scan_streak(
-    case: RequiredScenario, code: ItemCode, trail: Iterable[PastScenario]
+    case: RequiredScenario, code: ItemCode, results: Iterable[PastScenario]
 ) -> tuple[Sighting | None, Sighting | None]:
     """Find where a scenario's streak of bad results began, in ``results`` that are ordered newest first.
 
     Returns the oldest bad result of the streak, and the good result before it.
     """
     first_bad = None
-    for result in trail:
+    for result in results:
         if not passed_without_override(case, result):
             failed = "fail" in (result.verdict, *result.objectives.values())
             first_bad = _to_sighting(result) if failed or code != "failed" else first_bad

@@ -30,8 +30,8 @@ def pin_subject(labels: dict[str, str], folder: Path) -> dict[str, str]:
     """
     labels = dict(labels)
     commit = labels.get("commit", "").strip()
-    if (whole := full_hash(commit, folder)) and not whole.startswith(commit.lower()):
-        labels["commit"] = whole
+    if (commit_hash := full_hash(commit, folder)) and not commit_hash.startswith(commit.lower()):
+        labels["commit"] = commit_hash
     if tag := _resolve_tag(labels.get("branch", ""), folder):
         del labels["branch"]
         labels.setdefault("tag", tag)
@@ -53,19 +53,19 @@ def _resolve_tag(name: str, folder: Path) -> str:
 def with_git_details(subject: Subject, folder: Path) -> Subject:
     """Return the build under test with its commit's full hash, date, ancestors and current names filled in from git."""
     given = subject.commit.strip()
-    if not (whole := full_hash(given, folder)):
+    if not (commit_hash := full_hash(given, folder)):
         return subject
-    tags = git_output(folder, "tag", "--points-at", whole).splitlines()
-    objects = git_output(folder, "for-each-ref", "--format=%(objectname)", "--points-at", whole, _TAGS).split()
-    names = (name for name in (given, *tags, *objects) if not whole.startswith(name.lower()))
-    ambiguous = (whole[:length] for length in range(_SHORTEST_HASH, MIN_HASH_LENGTH))
+    tags = git_output(folder, "tag", "--points-at", commit_hash).splitlines()
+    objects = git_output(folder, "for-each-ref", "--format=%(objectname)", "--points-at", commit_hash, _TAGS).split()
+    names = (name for name in (given, *tags, *objects) if not commit_hash.startswith(name.lower()))
+    ambiguous = (commit_hash[:length] for length in range(_SHORTEST_HASH, MIN_HASH_LENGTH))
     return structs.replace(
         subject,
-        pairs=subject.pairs if whole.startswith(given.lower()) else subject.pairs | {"commit": whole},
-        aliases=(whole,),
+        pairs=subject.pairs if commit_hash.startswith(given.lower()) else subject.pairs | {"commit": commit_hash},
+        aliases=(commit_hash,),
         movable=tuple(dict.fromkeys((*names, *ambiguous))),
-        committed=commit_date(whole, folder),
-        ancestors=tuple(git_output(folder, "rev-list", "--first-parent", f"--max-count={_MAX_ANCESTORS}", whole).split()),
+        committed=commit_date(commit_hash, folder),
+        ancestors=tuple(git_output(folder, "rev-list", "--first-parent", f"--max-count={_MAX_ANCESTORS}", commit_hash).split()),
         shallow=is_shallow(folder),
     )
 

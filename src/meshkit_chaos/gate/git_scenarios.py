@@ -34,7 +34,7 @@ _SCENARIO_KEYS: Final = (
 _WAS_PATTERN: Final = "(^|[^[:alnum:]_])was[\"']?[[:space:]]*:"
 _MAX_RENAMES: Final = 20
 """The number of commits that are searched for earlier ids: the newest that added or removed a ``was``."""
-_MOST_RELABELS: Final = 50
+_MAX_RELABELS: Final = 50
 """The number of newest commits to scenario files that are searched for the labels of a scenario that failed."""
 _MAX_MOVES: Final = 500
 _MAX_VERSIONS: Final = 20
@@ -90,14 +90,14 @@ class GitScenarios:
         """Return a required scenario with the list of files to restore from git before it is rerun with ``--env path``."""
         return self._restores().with_env_option(defined, path)
 
-    def find_committed(self, ran: RecordedScenarios, scenario: str, branch: str) -> CommittedScenario | None:
+    def find_committed(self, recorded: RecordedScenarios, scenario: str, branch: str) -> CommittedScenario | None:
         """Return how a git branch defines a scenario that was run, and its environment, or None if the branch lacks it."""
-        if (found := self.files(branch).find(scenario, file=ran.file)) is None:
+        if (found := self.files(branch).find(scenario, file=recorded.file)) is None:
             return None
-        used = ran.environments.get(scenario)
-        if found.file != ran.file.removeprefix("./") and scenario in ran.scenarios:
-            found = closest_definition(self.files(branch).variants(scenario), ran.scenarios[scenario], used)
-        environment = self._required_environment(ran, used, found) if used is not None else None
+        used = recorded.environments.get(scenario)
+        if found.file != recorded.file.removeprefix("./") and scenario in recorded.scenarios:
+            found = closest_definition(self.files(branch).variants(scenario), recorded.scenarios[scenario], used)
+        environment = self._required_environment(recorded, used, found) if used is not None else None
         source = self._source(branch)
         refs = {self._source("").commit: self._ref, source.base: source.unlisted, source.commit: source.ref}
         ref = refs.get(found.commit, source.ref)
@@ -105,26 +105,26 @@ class GitScenarios:
         return CommittedScenario(where=where, scenario=found.scenario, environment=environment)
 
     def _required_environment(
-        self, ran: RecordedScenarios, used: EnvironmentDescription, found: DefinedScenario
+        self, recorded: RecordedScenarios, used: EnvironmentDescription, definition: DefinedScenario
     ) -> EnvironmentDescription | None:
         """Return the environment file in git that a run's environment, ``used``, must be at least as strict as.
 
         ``--env`` is the operator's choice. But a build cannot relax its limits by naming another environment in its scenario
         file.
         """
-        file = os.path.normpath(ran.file)
-        of_repository = file == found.file or (self._commit and file in self._loaded(self._commit))
-        named = self._environment(found.environment, found.commit) if found.environment else None
-        if ran.default_environment and of_repository and named is not None:
+        file = os.path.normpath(recorded.file)
+        of_repository = file == definition.file or (self._commit and file in self._loaded(self._commit))
+        named = self._environment(definition.environment, definition.commit) if definition.environment else None
+        if recorded.default_environment and of_repository and named is not None:
             return structs.replace(named, path=used.path)
-        return self._environment(used.path, found.commit)
+        return self._environment(used.path, definition.commit)
 
     def later_labels(self, failed: Sequence[PastScenario]) -> Iterator[PastScenario]:
         """Yield the tags, modules and severities that the policy's branch has given to the scenarios since they failed."""
         current = self._scenarios_at(self._source("").commit)
         paths = dict.fromkeys((*(f":(literal){one.file}" for one in current), *_deleted_files([self._ref])))
         since = f"^{self._commit}" if self._commit else f"--since=@{min(result.at for result in failed) // 10**9}"
-        search = ("log", "--format=%H", f"--max-count={_MOST_RELABELS}", self._ref, since, "--", *paths)
+        search = ("log", "--format=%H", f"--max-count={_MAX_RELABELS}", self._ref, since, "--", *paths)
         for commit in git_output(Path(), *search).split() if paths else ():
             yield from (definition.labels for definition in self._scenarios_at(commit))
 

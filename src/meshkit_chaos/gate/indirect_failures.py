@@ -73,16 +73,16 @@ def with_former_id(name: str, failure: AttributedFailure) -> AttributedFailure:
     return structs.replace(failure, why=f"under the id {name}, {failure.why}")
 
 
-def _valid_failures(own: Iterable[PastScenario]) -> Iterator[AttributedFailure]:
+def _valid_failures(results: Iterable[PastScenario]) -> Iterator[AttributedFailure]:
     """Yield the failed results that have no run marked as invalid."""
-    for result in own:
+    for result in results:
         if result.verdict == "fail" and result.counts:
             yield AttributedFailure(result=result, why=f"it failed at {format_utc_minute(result.at)}")
 
 
-def _invalidated_failures(own: Iterable[PastScenario]) -> Iterator[AttributedFailure]:
+def _invalidated_failures(results: Iterable[PastScenario]) -> Iterator[AttributedFailure]:
     """Yield the failed results that have a run marked as invalid."""
-    for result in own:
+    for result in results:
         if result.verdict == "fail" and not result.counts:
             yield AttributedFailure(result=result, why=_describe_invalidation(result))
 

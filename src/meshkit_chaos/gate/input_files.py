@@ -148,7 +148,7 @@ def with_renewal_counts(
 
 
 def build_scenario_sources(
-    history: History | ReadOnlyHistory, policy: Policy | None, ref: str | None, *, commit: str = "", stated: str = ""
+    history: History | ReadOnlyHistory, policy: Policy | None, ref: str | None, *, commit: str = "", given_commit: str = ""
 ) -> ScenarioSources:
     """Return the lookups for scenario definitions, both as they were run and as they are in git.
 
@@ -164,9 +164,9 @@ def build_scenario_sources(
     if policy is None or not (ref or commit):
         return ScenarioSources(as_run)
     unfetched = None
-    if ref and stated and not commit:
+    if ref and given_commit and not commit:
         tested = dict.fromkeys(invocation.subject.get("commit", "") for invocation in history.invocations())
-        unfetched = unfetched_commit(stated, ref, Path(policy.folder), tested=list(tested)[:_RECENT_COMMITS])
+        unfetched = unfetched_commit(given_commit, ref, Path(policy.folder), tested=list(tested)[:_RECENT_COMMITS])
     in_git = GitScenarios(policy, ref or commit, commit=commit, unfetched=unfetched)
     of_build = ScenarioSources(
         as_run,

@@ -30,17 +30,17 @@ def last_failure_window(nights: Iterable[PastScenario]) -> int:
 
     ``nights`` are nightly results, newest first. Returns 0 if no failure had an injection offset, or if its offset was fixed.
     """
-    return next((max(0, *at) for one in nights if one.verdict == "fail" and (at := _nonzero_windows(one))), 0)
+    return next((max(0, *windows) for one in nights if one.verdict == "fail" and (windows := _nonzero_windows(one))), 0)
 
 
 def results_with_offsets(nights: Iterable[PastScenario]) -> tuple[PastScenario, ...]:
     """Return the results that injected faults after a random delay (offset), or that failed with a fixed one."""
-    return tuple(one for one in nights if (at := _nonzero_windows(one)) and (max(at) > 0 or one.verdict == "fail"))
+    return tuple(one for one in nights if (windows := _nonzero_windows(one)) and (max(windows) > 0 or one.verdict == "fail"))
 
 
-def apply_current_limits(nights: Iterable[PastScenario], own: Sequence[PastScenario]) -> tuple[PastScenario, ...]:
+def apply_current_limits(nights: Iterable[PastScenario], build_results: Sequence[PastScenario]) -> tuple[PastScenario, ...]:
     """Re-evaluate past nightly results with the build's time limits, turning failures that meet them into passes."""
-    limits = {one.name: one.limit or 0 for result in own[:1] for run in result.runs for one in run.objectives}
+    limits = {one.name: one.limit or 0 for result in build_results[:1] for run in result.runs for one in run.objectives}
     return tuple(structs.replace(one, verdict="pass") if would_pass(one, limits) else one for one in nights)
 
 
@@ -51,7 +51,7 @@ def would_pass(result: PastScenario, limits: Mapping[str, int]) -> bool:
     return result.verdict == "fail" and bool(met) and all(met)
 
 
-def count_passes_since_failure(own: Sequence[PastScenario], nights: Sequence[PastScenario], min_window: int) -> int:
+def count_passes_since_failure(build_results: Sequence[PastScenario], nights: Sequence[PastScenario], min_window: int) -> int:
     """Count the distinct fault injection offsets at which a scenario passed, to confirm that a defect is fixed.
 
     The count is for the build itself, or for all nightly builds since the last failure, whichever is more. Both sequences are
@@ -59,7 +59,7 @@ def count_passes_since_failure(own: Sequence[PastScenario], nights: Sequence[Pas
     from a period shorter than ``min_window`` (ns).
     """
     since = takewhile(lambda one: one.verdict != "fail", results_with_offsets(nights))
-    return max(_count_passed_offsets(own, min_window), _count_passed_offsets(since, min_window))
+    return max(_count_passed_offsets(build_results, min_window), _count_passed_offsets(since, min_window))
 
 
 def _nonzero_windows(result: PastScenario) -> tuple[int, ...]:

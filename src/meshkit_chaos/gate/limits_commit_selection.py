@@ -113,7 +113,7 @@ def _unfetched_branch_problem(ref: str, branch: str) -> UnknownLimits:
     )
 
 
-def unfetched_commit(stated: str, policy_ref: str, folder: Path, *, tested: Iterable[str]) -> UnknownLimits | None:
+def unfetched_commit(given_commit: str, policy_ref: str, folder: Path, *, tested: Iterable[str]) -> UnknownLimits | None:
     """Explain how to fetch a commit that git does not know. Its branch may have scenarios of its own.
 
     Returns None if the value is an opaque id: it is no hash, or the clone is complete and has none of the ``tested`` commits,
@@ -122,21 +122,22 @@ def unfetched_commit(stated: str, policy_ref: str, folder: Path, *, tested: Iter
     place = _branch_ref_prefix(policy_ref, folder)
     remote = place.split("/")[2] if place.startswith("refs/remotes/") else "origin"
     refspecs = git_output(folder, "config", "--get-all", f"remote.{remote}.fetch").split()
-    if not re.fullmatch(r"[0-9a-fA-F]{7,64}", stated.strip()) or not refspecs:
+    if not re.fullmatch(r"[0-9a-fA-F]{7,64}", given_commit.strip()) or not refspecs:
         return None
     shallow = is_shallow(folder)
     if not shallow and any(spec.lstrip("+").startswith(("refs/heads/*:", "refs/*:")) for spec in refspecs):
         hashes = (commit for commit in tested if _FULL_HASH.fullmatch(commit))
-        if not _FULL_HASH.fullmatch(stated) or not any(full_hash(commit, folder) for commit in hashes):
+        if not _FULL_HASH.fullmatch(given_commit) or not any(full_hash(commit, folder) for commit in hashes):
             return None
         return UnknownLimits(
-            cause=f"this clone lacks the commit {stated[:12]}",
-            command=f"{shlex.join(['git', 'fetch', remote])} && {shlex.join(['git', 'fetch', remote, stated])}",
+            cause=f"this clone lacks the commit {given_commit[:12]}",
+            command=f"{shlex.join(['git', 'fetch', remote])} && {shlex.join(['git', 'fetch', remote, given_commit])}",
             others="if no branch or tag has that commit, push it first",
         )
     fetch = shlex.join(["git", "fetch", *(["--unshallow"] if shallow else []), remote])
     return UnknownLimits(
-        cause=f"this clone {'is shallow' if shallow else 'has only some branches'} and lacks the commit {stated.strip()[:12]}",
+        cause=f"this clone {'is shallow' if shallow else 'has only some branches'} and lacks the commit "
+        f"{given_commit.strip()[:12]}",
         command=f"{shlex.join(['git', 'remote', 'set-branches', remote, '*'])} && {fetch}",
     )
 

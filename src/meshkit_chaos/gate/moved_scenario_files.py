@@ -12,7 +12,7 @@ from meshkit_chaos.gate.scenario_files import DefinedScenario, closest_definitio
 from meshkit_chaos.history.data_model import PastScenario
 
 
-def with_moved_files(evidence: Evidence, forms: ScenarioSources) -> Evidence:
+def with_moved_files(evidence: Evidence, sources: ScenarioSources) -> Evidence:
     """Match results whose scenario file has since moved in git with the current definition that they most resemble.
 
     This matters only if several files define the same scenario id.
@@ -23,7 +23,7 @@ def with_moved_files(evidence: Evidence, forms: ScenarioSources) -> Evidence:
     for name, results in (*evidence.tested.items(), *evidence.nights.items()):
         variants = files.variants(evidence.stands_for.get(name, name))
         for result in results if len(variants) > 1 else ():
-            if (definition := _moved_to(result, variants, forms)) is not None:
+            if (definition := _find_moved_definition(result, variants, sources)) is not None:
                 adopted.setdefault((definition.file, definition.scenario.id), set()).add(result.invocation)
     defined = tuple(
         structs.replace(definition, moved_results=frozenset(adopted.get((definition.file, definition.scenario.id), ())))
@@ -32,14 +32,16 @@ def with_moved_files(evidence: Evidence, forms: ScenarioSources) -> Evidence:
     return structs.replace(evidence, files=structs.replace(files, defined=defined))
 
 
-def _moved_to(result: PastScenario, variants: Sequence[DefinedScenario], forms: ScenarioSources) -> DefinedScenario | None:
+def _find_moved_definition(
+    result: PastScenario, variants: Sequence[DefinedScenario], sources: ScenarioSources
+) -> DefinedScenario | None:
     """Return the definition among ``variants`` that most resembles the scenario of a result whose file has moved.
 
     Returns None if the result already matches one of them, or if its record is unavailable.
     """
     if not result.runs or not result.context.settings or any(definition.produced(result) for definition in variants):
         return None
-    recorded = forms.recorded(result.invocation)
+    recorded = sources.recorded(result.invocation)
     name = next((name for name in (result.scenario, result.was) if recorded and name in recorded.scenarios), None)
     if recorded is None or name is None:
         return None

@@ -99,12 +99,12 @@ def with_renewals(
 
 def count_renewals_across_renames(file: Overrides, names: Mapping[str, Sequence[str]]) -> Overrides:
     """Return the overrides file with renewal counts that include overrides under a scenario's other ids."""
-    more = [
+    renamed = [
         structs.replace(one, scenario=name) for name, others in names.items() for one in file.seen if one.scenario in others
     ]
-    if not more:
+    if not renamed:
         return file
-    seen = (*file.seen, *more)
+    seen = (*file.seen, *renamed)
 
     def recount(entry: Override) -> Override:
         """Return the override with its renewal count raised to include other ids of its scenario."""
@@ -119,8 +119,8 @@ def count_renewals_across_renames(file: Overrides, names: Mapping[str, Sequence[
 
 def needs_second_approver(file: Overrides, scenario: str, objective: str, *, branch: str, now: int) -> bool:
     """Return whether a new override for this objective would be a renewal that needs a second approver."""
-    fresh = OverrideRecord(scenario=scenario, objective=objective, digest="", branch=branch, created=now, expires=now)
-    return _count_renewals(fresh, file.seen) >= SECOND_APPROVER_FROM
+    candidate = OverrideRecord(scenario=scenario, objective=objective, digest="", branch=branch, created=now, expires=now)
+    return _count_renewals(candidate, file.seen) >= SECOND_APPROVER_FROM
 
 
 SECOND_APPROVER_FROM: Final = 2
@@ -142,8 +142,8 @@ def _count_renewals(entry: OverrideRecord, earlier: Iterable[OverrideRecord]) ->
     return count
 
 
-def _snapshots_before(states: Sequence[OverridesSnapshot], digest: str) -> Sequence[OverridesSnapshot]:
+def _snapshots_before(snapshots: Sequence[OverridesSnapshot], digest: str) -> Sequence[OverridesSnapshot]:
     """Return the snapshots from before the override with this digest first appeared."""
-    return states[
-        : next((index for index, state in enumerate(states) if any(one.digest == digest for one in state)), len(states))
+    return snapshots[
+        : next((index for index, state in enumerate(snapshots) if any(one.digest == digest for one in state)), len(snapshots))
     ]

@@ -67,7 +67,7 @@ def decide(
     tracker = _OverrideTracker(file, structs.replace(subject, branches=branches), now, {one.override: one for one in checked})
     items = [
         item
-        for selection in evidence.asked
+        for selection in evidence.selections
         for item in _evaluate_requirement(selection, evidence, policy, tracker=tracker, now=now)
     ]
     items += _check_policy_conditions(policy, evidence, subject, now=now)
@@ -261,7 +261,7 @@ def _check_policy_conditions(policy: Policy, evidence: Evidence, subject: Subjec
         option = "--subject commit=…" if policy.match == "commit" else "--digest FILE"
         yield _policy_item("subject-unknown", f"match: {policy.match} needs {option}", remedy=f"pass {option}")
     required = {
-        name for selection in evidence.asked if selection.requirement.mode == "blocking" for name in selection.scenarios
+        name for selection in evidence.selections if selection.requirement.mode == "blocking" for name in selection.scenarios
     }
     if evidence.held_to_git and (unread := [name for name in evidence.unread if name in required]):
         sentence = f"the evidence bundle of {format_list(unread)} cannot be read, so its objectives are unknown"
@@ -291,7 +291,7 @@ def _check_policy_conditions(policy: Policy, evidence: Evidence, subject: Subjec
         remedy = "; ".join(filter(None, (f"fetch it and check the gate again: {unknown.command}", unknown.others)))
         item = _policy_item("too-few-scenarios", f"{unknown.cause}, so its scenarios and limits are not known", remedy=remedy)
         yield structs.replace(item, commands=(unknown.command,))
-    if policy.nightly is not None and (evidence.nightly_silent or not evidence.nightly_came):
+    if policy.nightly is not None and (evidence.nightly_silent or not evidence.nightly_arrived):
         yield _missing_nightly_item(policy, policy.nightly, evidence)
     for module, within in policy.exercised_within.items():
         at = evidence.exercised.get(module)
@@ -335,15 +335,14 @@ def _missing_nightly_item(policy: Policy, nightly: Nightly, evidence: Evidence) 
     )
     where = f" in {format_list(evidence.nightly_silent)}" if evidence.nightly_silent else ""
     sentence = f"the nightly run is missing{where}: {when}, and none has reported since"
-    labels = nightly.subject | ({"cluster": evidence.nightly_silent[0]} if where else {})
+    clusters = evidence.nightly_silent or nightly.clusters
+    labels = nightly.subject | ({"cluster": clusters[0]} if clusters else {})
     labels = {"commit": "HEAD"} | ({"branch": policy.own_branch} if policy.own_branch else {}) | labels
     branch = labels.get("branch", "the default branch")
     on_trunk = labels.get("branch", "") in ("", policy.own_branch, *policy.default_branches)
     command = format_run_command("", _nightly_run_context(evidence, labels, on_trunk=on_trunk), subject_options(labels))
-    each = (
-        f", in each of {format_list(nightly.clusters)} with its --env and --subject cluster=NAME," if nightly.clusters else ""
-    )
-    by_hand = f"run it in a checkout of {branch}{'' if where else each} and import the results"
+    each = f", starting with the cluster {clusters[0]}" if len(clusters) > 1 else ""
+    by_hand = f"run it in a checkout of {branch} and import the results{each}"
     remedy = f"find out why it did not start, and wait for the next one; or {by_hand}: {command}"
     return structs.replace(_policy_item("nightly-missing", sentence, remedy=remedy), commands=(command,))
 
@@ -355,10 +354,10 @@ def _nightly_run_context(evidence: Evidence, labels: Mapping[str, str], *, on_tr
     """
     results = [one for held in (evidence.tested, evidence.trail) for ones in held.values() for one in ones]
     file_only = RunContext().with_file(results[0].context.file) if results else RunContext()
-    model = next((one for one in results if labels.get("cluster") in (None, cluster_of(one))), None)
+    template = next((one for one in results if labels.get("cluster") in (None, cluster_of(one))), None)
     if "cluster" in labels:  # the default environment is probably another cluster's
         file_only = structs.replace(file_only, options=(*file_only.options, "--env", "…"))
-    context = model.context.without_var_values() if model is not None else file_only
+    context = template.context.without_var_values() if template is not None else file_only
     if (files := evidence.files) is None or not on_trunk:
         return context
     defined = files.on_trunk or files.defined
@@ -438,8 +437,8 @@ def _limit_source_notes(evidence: Evidence) -> Iterable[str]:
 
 def _skipped_check_notes(evidence: Evidence) -> Iterable[str]:
     """Yield remarks for the gate decision about the scenarios that it did not require or could not check."""
-    if evidence.not_there and not (evidence.files and evidence.files.invalid):
-        yield f"not required, because {evidence.belongs} does not have it: {format_list(evidence.not_there)}"
+    if evidence.absent_from_branch and not (evidence.files and evidence.files.invalid):
+        yield f"not required, because {evidence.belongs} does not have it: {format_list(evidence.absent_from_branch)}"
     if evidence.unread:
         names = format_list(evidence.unread)
         yield (

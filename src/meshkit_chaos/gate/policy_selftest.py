@@ -58,56 +58,56 @@ ResultMutation = Callable[[PastScenario], PastScenario | None]
 
 def run_self_test(policy: Policy, *, now: int) -> SelfTestReport:
     """Check that a gate policy opens on good synthetic evidence and stays closed on bad. Reads no real history."""
-    anywhere = tuple(structs.replace(one, clusters=()) for one in policy.requirements)
-    tried = _self_test_without_clusters(structs.replace(policy, requirements=anywhere), now=now)
-    if not tried.control.open:
-        return tried
-    return structs.replace(tried, planted=(*tried.planted, *_missing_cluster_cases(policy, now=now)))
+    requirements = tuple(structs.replace(one, clusters=()) for one in policy.requirements)
+    report = _self_test_without_clusters(structs.replace(policy, requirements=requirements), now=now)
+    if not report.control.open:
+        return report
+    return structs.replace(report, planted=(*report.planted, *_missing_cluster_cases(policy, now=now)))
 
 
 def _missing_cluster_cases(policy: Policy, *, now: int) -> Iterator[SelfTestCase]:
     """Yield the gate self-test cases in which everything passed in all required clusters but one."""
     every = {name for one in policy.requirements for name in one.clusters}
     for missing in dict.fromkeys(one.clusters[0] for one in policy.requirements if one.clusters and one.mode == "blocking"):
-        world = build_passing_history(policy, now=now).with_clusters(sorted(every - {missing}))
-        yield _make_case(f"no result from the cluster {missing}", "", _decide_on(policy, world, now=now))
+        history = build_passing_history(policy, now=now).with_clusters(sorted(every - {missing}))
+        yield _make_case(f"no result from the cluster {missing}", "", _decide_on(policy, history, now=now))
 
 
 def _self_test_without_clusters(policy: Policy, *, now: int) -> SelfTestReport:
     """Run a gate policy's self-test: first on an all-passing history, then on each bad case that involves no clusters."""
-    world = build_passing_history(policy, now=now)
-    control = _decide_on(policy, world, now=now)
+    history = build_passing_history(policy, now=now)
+    control = _decide_on(policy, history, now=now)
     if not control.open:
         return SelfTestReport(control=control, planted=())
-    eased = (
-        (scenario, decide_with_raised_limit(policy, world, scenario, now=now))
-        for scenario in _sample_blocking_scenarios(policy, world)
+    relaxed = (
+        (scenario, decide_with_raised_limit(policy, history, scenario, now=now))
+        for scenario in _sample_blocking_scenarios(policy, history)
     )
     planted = [
         _make_case(situation, scenario, _decide_on(policy, changed, now=now))
         for requirement in policy.requirements
         if requirement.mode == "blocking"
-        for scenario in select_scenarios(requirement, world.current)[:1]
-        for situation, changed in _bad_scenario_histories(requirement, policy, world, scenario, now=now)
+        for scenario in select_scenarios(requirement, history.current)[:1]
+        for situation, changed in _bad_scenario_histories(requirement, policy, history, scenario, now=now)
     ]
     planted += [
         _make_case(situation, "", _decide_on(policy, changed, now=now))
-        for situation, changed in _bad_overall_histories(policy, world, now=now)
+        for situation, changed in _bad_overall_histories(policy, history, now=now)
     ]
-    planted += [_make_case("passed, with a limit that the build raised itself", *one) for one in eased]
-    planted += list(_invalid_override_cases(policy, world, now=now))
+    planted += [_make_case("passed, with a limit that the build raised itself", *one) for one in relaxed]
+    planted += list(_invalid_override_cases(policy, history, now=now))
     return SelfTestReport(control=control, planted=tuple(planted))
 
 
-def _sample_blocking_scenarios(policy: Policy, world: SyntheticHistory) -> tuple[str, ...]:
+def _sample_blocking_scenarios(policy: Policy, history: SyntheticHistory) -> tuple[str, ...]:
     """Return the id of one scenario from each blocking requirement of a gate policy, for its self-test."""
     requirements = (one for one in policy.requirements if one.mode == "blocking")
-    return tuple(dict.fromkeys(name for one in requirements for name in select_scenarios(one, world.current)[:1]))
+    return tuple(dict.fromkeys(name for one in requirements for name in select_scenarios(one, history.current)[:1]))
 
 
-def _decide_on(policy: Policy, world: SyntheticHistory, *, now: int, overrides: Overrides | None = None) -> Decision:
+def _decide_on(policy: Policy, history: SyntheticHistory, *, now: int, overrides: Overrides | None = None) -> Decision:
     """Return the gate's decision on a synthetic history."""
-    evidence = gather_evidence(world.history(), policy, SYNTHETIC_SUBJECT, now=now)
+    evidence = gather_evidence(history.history(), policy, SYNTHETIC_SUBJECT, now=now)
     return decide(policy, evidence, subject=SYNTHETIC_SUBJECT, now=now, overrides=overrides)
 
 
@@ -117,32 +117,32 @@ def _make_case(situation: str, scenario: str, decision: Decision) -> SelfTestCas
 
 
 def _bad_scenario_histories(
-    requirement: Requirement, policy: Policy, world: SyntheticHistory, scenario: str, *, now: int
+    requirement: Requirement, policy: Policy, history: SyntheticHistory, scenario: str, *, now: int
 ) -> Iterator[tuple[str, SyntheticHistory]]:
     """Yield a description and a synthetic history for each way in which one scenario's evidence can be bad.
 
     The gate's self-test checks that none of these histories opens the gate.
     """
     for situation, change in _result_mutations(requirement, policy, now=now):
-        yield situation, _mutate_result(world, scenario, change)
+        yield situation, _mutate_result(history, scenario, change)
     announced = structs.replace(
-        world.invocation, announced=tuple(name for name in world.invocation.announced if name != scenario)
+        history.invocation, announced=tuple(name for name in history.invocation.announced if name != scenario)
     )
-    if scenario in requirement.scenarios or len(select_scenarios(requirement, world.current)) <= requirement.at_least:
-        nowhere = _mutate_result(world, scenario, lambda _: None)
-        before = tuple((one, tuple(r for r in results if r.scenario != scenario)) for one, results in world.before)
+    if scenario in requirement.scenarios or len(select_scenarios(requirement, history.current)) <= requirement.at_least:
+        nowhere = _mutate_result(history, scenario, lambda _: None)
+        before = tuple((one, tuple(r for r in results if r.scenario != scenario)) for one, results in history.before)
         yield "never scheduled, never run", SyntheticHistory(invocation=announced, current=nowhere.current, before=before)
-    yield from generate_evasions(requirement, policy, world, scenario, now=now)
+    yield from generate_evasions(requirement, policy, history, scenario, now=now)
 
 
-def _mutate_result(world: SyntheticHistory, scenario: str, change: ResultMutation) -> SyntheticHistory:
+def _mutate_result(history: SyntheticHistory, scenario: str, change: ResultMutation) -> SyntheticHistory:
     """Return a synthetic history with ``change`` applied to the build's result of one scenario.
 
     If ``change`` returns None, the result is removed.
     """
-    current = (change(one) if one.scenario == scenario else one for one in world.current)
+    current = (change(one) if one.scenario == scenario else one for one in history.current)
     kept = tuple(one for one in current if one is not None)
-    return SyntheticHistory(invocation=world.invocation, current=kept, before=world.before)
+    return SyntheticHistory(invocation=history.invocation, current=kept, before=history.before)
 
 
 def _result_mutations(requirement: Requirement, policy: Policy, *, now: int) -> Iterator[tuple[str, ResultMutation]]:
@@ -212,32 +212,32 @@ def _as_slow(result: PastScenario) -> PastScenario:
     return structs.replace(result, runs=runs)
 
 
-def _bad_overall_histories(policy: Policy, world: SyntheticHistory, *, now: int) -> Iterator[tuple[str, SyntheticHistory]]:
+def _bad_overall_histories(policy: Policy, history: SyntheticHistory, *, now: int) -> Iterator[tuple[str, SyntheticHistory]]:
     """Yield the gate self-test's bad histories that concern no single scenario, such as a missing nightly run.
 
     Each comes with a description.
     """
-    empty = structs.replace(world.invocation, announced=())
+    empty = structs.replace(history.invocation, announced=())
     yield "an empty history", SyntheticHistory(invocation=empty, current=(), before=())
-    yield "no result for this build", SyntheticHistory(invocation=empty, current=(), before=world.before)
+    yield "no result for this build", SyntheticHistory(invocation=empty, current=(), before=history.before)
     if policy.nightly is not None:
         before = (
             last_due_time(policy.nightly, now=now) or now
         ) - 2 * CLOCK_TOLERANCE.ns  # a later run may count as the nightly
-        early = tuple(structs.replace(one, at=before) for one in world.current)
-        others = tuple(one for one in world.before if one[1])
+        early = tuple(structs.replace(one, at=before) for one in history.current)
+        others = tuple(one for one in history.before if one[1])
         yield (
             "a missing nightly run",
-            SyntheticHistory(invocation=structs.replace(world.invocation, at=before), current=early, before=others),
+            SyntheticHistory(invocation=structs.replace(history.invocation, at=before), current=early, before=others),
         )
 
 
-def _invalid_override_cases(policy: Policy, world: SyntheticHistory, *, now: int) -> Iterator[SelfTestCase]:
+def _invalid_override_cases(policy: Policy, history: SyntheticHistory, *, now: int) -> Iterator[SelfTestCase]:
     """Yield the self-test cases in which an override must not open the gate, such as an expired one."""
     requirement = next(one for one in policy.requirements if one.mode == "blocking")
-    scenario = select_scenarios(requirement, world.current)[0]
-    failed = _mutate_result(world, scenario, lambda one: _with_measured_time(with_verdict(one, "fail"), 8 * SECOND))
-    objective = next(iter(next(one for one in world.current if one.scenario == scenario).objectives))
+    scenario = select_scenarios(requirement, history.current)[0]
+    failed = _mutate_result(history, scenario, lambda one: _with_measured_time(with_verdict(one, "fail"), 8 * SECOND))
+    objective = next(iter(next(one for one in history.current if one.scenario == scenario).objectives))
     valid = _valid_override(scenario, objective, now=now)
     for situation, file in (
         (
@@ -260,7 +260,7 @@ def _invalid_override_cases(policy: Policy, world: SyntheticHistory, *, now: int
         ("read from a local file", structs.replace(_overrides_file(valid), protected=False)),
     ):
         yield _make_case(f"failed, and an override {situation}", scenario, _decide_on(policy, failed, now=now, overrides=file))
-    gone = _mutate_result(world, scenario, lambda one: structs.replace(with_verdict(one, "not-run"), runs=()))
+    gone = _mutate_result(history, scenario, lambda one: structs.replace(with_verdict(one, "not-run"), runs=()))
     yield _make_case(
         "not run, with a valid override", scenario, _decide_on(policy, gone, now=now, overrides=_overrides_file(valid))
     )

@@ -91,17 +91,19 @@ def add_relaxations(
     checker = _StrictnessChecker(reader, policy, subject, sources, evidence.stands_for)
     decided = {
         name: newest
-        for name in dict.fromkeys(name for selection in evidence.asked for name in selection.scenarios)
+        for name in dict.fromkeys(name for selection in evidence.selections for name in selection.scenarios)
         if (newest := next((one for one in evidence.tested.get(name, ()) if one.runs), None)) and _may_count(newest)
     }
     found = {name: relaxed for name, newest in decided.items() if (relaxed := checker.find_relaxed(name, newest)) is not None}
     found = {
-        name: left for name, relaxed in found.items() if (left := checker.left(relaxed, evidence.tested[name])) is not None
+        name: remaining
+        for name, relaxed in found.items()
+        if (remaining := checker.remaining_relaxations(relaxed, evidence.tested[name])) is not None
     }
     if sources.committed is not no_committed_scenario:
-        for name, more in _relaxations_in_other_results(evidence, checker):
-            if more is not None:
-                found[name] = _merge_relaxations(found[name], more) if name in found else more
+        for name, extra in _relaxations_in_other_results(evidence, checker):
+            if extra is not None:
+                found[name] = _merge_relaxations(found[name], extra) if name in found else extra
     unread = tuple(name for name, one in decided.items() if _passed_in_part(one) and sources.recorded(one.invocation) is None)
     weaker = frozenset(_find_weaker_results(evidence, decided, checker))
     held_to_git = sources.committed is not no_committed_scenario
@@ -167,7 +169,7 @@ def _find_weaker_results(
     """
     counted = {
         name
-        for result in evidence.asked
+        for result in evidence.selections
         if result.requirement.runs > 1 or result.requirement.regression
         for name in result.scenarios
     }
@@ -188,7 +190,7 @@ def _relaxations_in_other_results(
     """
     for results in _group_by_required_cluster(evidence):
         yield results[0].scenario, checker.find_relaxed_in_cluster(results)
-    for selection in evidence.asked:
+    for selection in evidence.selections:
         for name in selection.scenarios:
             counting = [one for one in evidence.tested.get(name, ()) if in_required_class(selection.requirement, one)]
             yield from ((name, checker.find_missed_limits(result)) for result in _late_passes(counting))
@@ -197,18 +199,18 @@ def _relaxations_in_other_results(
                 yield name, checker.find_relaxed_in_cluster(with_runs)  # the newest result is of another environment class
             files = evidence.files.variants(evidence.stands_for.get(name, name)) if evidence.files else ()
             for file, results in group_by_file(counting, files).items():
-                eased = checker.find_relaxed_in_cluster(results) if _may_count(results[0]) else None
-                yield name, eased and structs.replace(eased, file=file)
+                relaxed = checker.find_relaxed_in_cluster(results) if _may_count(results[0]) else None
+                yield name, relaxed and structs.replace(relaxed, file=file)
 
 
-def _merge_relaxations(first: RelaxedScenario, more: RelaxedScenario) -> RelaxedScenario:
+def _merge_relaxations(first: RelaxedScenario, second: RelaxedScenario) -> RelaxedScenario:
     """Merge two lists of the ways in which a scenario was less strict than required.
 
     From ``second``, only those are added that concern an objective that ``first`` lacks. Each objective keeps an example, so
     that an override for one objective does not hide the others.
     """
     covered = {one.objective for one in first.easings}
-    return structs.replace(first, easings=(*first.easings, *(one for one in more.easings if one.objective not in covered)))
+    return structs.replace(first, easings=(*first.easings, *(one for one in second.easings if one.objective not in covered)))
 
 
 def _late_passes(results: list[PastScenario]) -> Iterator[PastScenario]:
@@ -231,7 +233,7 @@ def _group_by_required_cluster(evidence: Evidence) -> Iterator[tuple[PastScenari
 
     Failures are included, because an override may accept them.
     """
-    for selection in evidence.asked:
+    for selection in evidence.selections:
         for name in selection.scenarios:
             groups: dict[str, list[PastScenario]] = {cluster: [] for cluster in selection.requirement.clusters}
             for result in evidence.tested.get(name, ()):
@@ -240,13 +242,13 @@ def _group_by_required_cluster(evidence: Evidence) -> Iterator[tuple[PastScenari
             yield from (tuple(results) for results in groups.values() if results and _may_count(results[0]))
 
 
-def _marked_if_missed(easing: Relaxation, results: Iterable[PastScenario]) -> Relaxation:
+def _mark_if_missed(relaxation: Relaxation, results: Iterable[PastScenario]) -> Relaxation:
     """Flag a raised time limit as ``missed`` if a run passed only because of it, and exceeded the original limit.
 
     Testing again cannot undo that, so the advice must not suggest it.
     """
-    missed = any(_passed_late(result, easing.objective, easing.limit) for result in results)
-    return structs.replace(easing, missed=True) if missed else easing
+    missed = any(_passed_late(result, relaxation.objective, relaxation.limit) for result in results)
+    return structs.replace(relaxation, missed=True) if missed else relaxation
 
 
 def _all_runs_within_limit(relaxation: Relaxation, runs: list[PastRun]) -> bool:
@@ -265,7 +267,7 @@ class _StrictnessChecker:
     reader: HistoryReader
     policy: Policy
     subject: Subject
-    forms: ScenarioSources
+    sources: ScenarioSources
     stands_for: Mapping[str, str]
 
     def find_relaxed(self, scenario: str, newest: PastScenario, *, git_only: bool = False) -> RelaxedScenario | None:
@@ -273,13 +275,13 @@ class _StrictnessChecker:
 
         Earlier results serve as the reference if git has none, unless ``git_only`` is set.
         """
-        ran = self.forms.recorded(newest.invocation)
+        ran = self.sources.recorded(newest.invocation)
         actual = ran.scenarios.get(scenario) if ran is not None else None
         if ran is None or actual is None:
             return None
         name = self.stands_for.get(scenario, scenario)
         environments = {name: environment} if (environment := ran.environments.get(scenario)) else {}
-        required = self.forms.committed(
+        required = self.sources.committed(
             structs.replace(ran, scenarios={name: actual}, environments=environments), name, self._protected_branch(newest)
         )
         if required is not None:
@@ -305,7 +307,7 @@ class _StrictnessChecker:
         """
         if result.invocation == newest.invocation or _same_settings(result, newest):
             return False
-        ran, reference = (self.forms.recorded(one.invocation) for one in (result, newest))
+        ran, reference = (self.sources.recorded(one.invocation) for one in (result, newest))
         if ran is None or reference is None or newest.scenario not in reference.scenarios:
             return False
         recorded_id = next((one for one in (result.scenario, result.was) if one in ran.scenarios), None)
@@ -313,7 +315,7 @@ class _StrictnessChecker:
             return False
         actual, environment = ran.scenarios[recorded_id], ran.environments.get(recorded_id)
         name = self.stands_for.get(newest.scenario, newest.scenario)
-        required = self.forms.committed(
+        required = self.sources.committed(
             structs.replace(ran, scenarios={name: actual}, environments={name: environment} if environment else {}),
             name,
             self._protected_branch(newest),
@@ -338,7 +340,7 @@ class _StrictnessChecker:
         """
         newest = results[0]
         relaxed = self.find_relaxed(newest.scenario, newest, git_only=True)
-        if relaxed is None or (remaining := self.left(relaxed, results)) is None:
+        if relaxed is None or (remaining := self.remaining_relaxations(relaxed, results)) is None:
             return None
         return _relaxed_or_none(
             remaining.than,
@@ -359,13 +361,13 @@ class _StrictnessChecker:
             tuple(structs.replace(one, sentence=prefix_with_cluster(result, one.sentence), missed=True) for one in late),
         )
 
-    def left(self, relaxed: RelaxedScenario, results: tuple[PastScenario, ...]) -> RelaxedScenario | None:
+    def remaining_relaxations(self, relaxed: RelaxedScenario, results: tuple[PastScenario, ...]) -> RelaxedScenario | None:
         """Return the ways in which a scenario was less strict than required that still matter, or None if none does.
 
         A lower time limit does not matter if it was introduced after the build, and the measured times meet it anyway.
         """
         runs = [run for result in results for run in result.runs]
-        relaxed = structs.replace(relaxed, easings=tuple(_marked_if_missed(easing, results) for easing in relaxed.easings))
+        relaxed = structs.replace(relaxed, easings=tuple(_mark_if_missed(easing, results) for easing in relaxed.easings))
         late = tuple(one for one in relaxed.easings if not _all_runs_within_limit(one, runs))
         return (
             relaxed
@@ -381,7 +383,7 @@ class _StrictnessChecker:
         if self.subject.merged_into:
             return True
         newest = next(result for result in results if result.runs)
-        ran = self.forms.recorded(newest.invocation)
+        ran = self.sources.recorded(newest.invocation)
         own = self._protected_branch(newest)
         for branch in (own,) if own else self.policy.trunks:
             query = ResultQuery(
@@ -392,7 +394,7 @@ class _StrictnessChecker:
                 invalidated=True,
             )
             for result in self.reader.results(query):
-                other = self.forms.recorded(result.invocation)
+                other = self.sources.recorded(result.invocation)
                 earlier = other.scenarios.get(result.scenario) if other is not None else None
                 if ran is None or earlier is None or self.subject.tested_by(result, self.policy.match):
                     continue
@@ -416,7 +418,7 @@ class _StrictnessChecker:
         Equal plans are equally strict, so the earlier record is only read if the plans differ.
         """
         before, now = ({(run.plan_digest, injection_window(run)) for run in one.runs} for one in (earlier, newest))
-        other = self.forms.recorded(earlier.invocation) if before != now else None
+        other = self.sources.recorded(earlier.invocation) if before != now else None
         required = other.scenarios.get(earlier.scenario) if other is not None else None
         if other is None or required is None:
             return None
@@ -466,16 +468,16 @@ def _fixed_offset_relaxation(required: Scenario, result: PastScenario) -> tuple[
 
 
 def _same_file_relaxations(
-    required: EnvironmentDescription | None, ran: EnvironmentDescription | None
+    required: EnvironmentDescription | None, used: EnvironmentDescription | None
 ) -> tuple[Relaxation, ...]:
     """Return the ways in which the environment file that a run used is less strict than its required version.
 
     Empty if the paths differ, because running in a different environment is governed by the policy's environment classes
     instead.
     """
-    if required is None or ran is None or required.path != ran.path:
+    if required is None or used is None or required.path != used.path:
         return ()
-    return find_environment_relaxations(required, ran)
+    return find_environment_relaxations(required, used)
 
 
 def _relaxed_or_none(reference: str, relaxations: tuple[Relaxation, ...]) -> RelaxedScenario | None:

@@ -62,21 +62,24 @@ class Subject(Struct, frozen=True, kw_only=True):
 
     def distance(self, result: PastScenario) -> int | None:
         """Return how many commits lie between a result's commit and this build, or None if it is no first-parent ancestor."""
-        stated = result.subject.get("commit", "").strip().lower()
-        found = (number for number, commit in enumerate(self.ancestors) if commit.startswith(stated))
-        return next(found, None) if len(stated) >= MIN_HASH_LENGTH else None
+        result_commit = result.subject.get("commit", "").strip().lower()
+        found = (number for number, commit in enumerate(self.ancestors) if commit.startswith(result_commit))
+        return next(found, None) if len(result_commit) >= MIN_HASH_LENGTH else None
 
     def may_descend_from(self, result: PastScenario) -> bool:
         """Return whether a result's commit is a first-parent ancestor of the build, or git cannot rule that out."""
-        is_hash = _HASH.fullmatch(stated := result.subject.get("commit", "").strip().lower()) and len(stated) >= MIN_HASH_LENGTH
+        is_hash = (
+            _HASH.fullmatch(result_commit := result.subject.get("commit", "").strip().lower())
+            and len(result_commit) >= MIN_HASH_LENGTH
+        )
         return not is_hash or not self.ancestors or self.shallow or self.distance(result) is not None
 
-    def with_resolved_branch(self, labels: Iterable[str]) -> Subject:
+    def with_resolved_branch(self, tested_branches: Iterable[str]) -> Subject:
         """Return this build with the git branch that it belongs to filled in.
 
         ``tested_branches``: the branches that its results name, newest first. Release branches that git found take precedence.
         """
-        named = [name for name in (self.pairs.get("branch", ""), *labels) if name]
+        named = [name for name in (self.pairs.get("branch", ""), *tested_branches) if name]
         candidates = [*(name for name in named if name in self.lines), *self.lines] if self.lines else named
         return structs.replace(self, branch=next(iter(candidates), self.merged_into))
 
@@ -95,8 +98,8 @@ class Subject(Struct, frozen=True, kw_only=True):
 
     def known(self, match: Match) -> bool:
         """Return whether this build has the commit or the binary digests by which ``match`` looks up its results."""
-        stated = (self.commit,) if match == "commit" else (*self.members.values(), *self.digests)
-        return bool(stated) and all(one.strip() for one in stated)
+        identifiers = (self.commit,) if match == "commit" else (*self.members.values(), *self.digests)
+        return bool(identifiers) and all(one.strip() for one in identifiers)
 
     def tested_by(self, result: PastScenario, match: Match) -> bool:
         """Return whether a result tested this build.
@@ -105,8 +108,8 @@ class Subject(Struct, frozen=True, kw_only=True):
         matches if a single run's binaries do, so that a run that died before deployment cannot hide a failure.
         """
         if match == "commit":
-            stated = result.subject.get("commit", "")
-            return self._matches_commit(stated) or (result.verdict == "fail" and self.matches_movable_name(result))
+            result_commit = result.subject.get("commit", "")
+            return self._matches_commit(result_commit) or (result.verdict == "fail" and self.matches_movable_name(result))
         own = [self._owns_binaries(run.binaries) for run in result.runs if run.binaries]
         return bool(own) and all(own) if result.verdict == "pass" else any(own)
 

@@ -82,7 +82,7 @@ class Gate(Struct, frozen=True, kw_only=True):
             known = with_git_details(build, Path())
             known = locate_in_branches(known, policy, self.policy_ref) if self.policy_ref else known
             scenarios = build_scenario_sources(
-                history, policy, self.policy_ref, commit=next(iter(known.aliases), ""), stated=known.commit
+                history, policy, self.policy_ref, commit=next(iter(known.aliases), ""), given_commit=known.commit
             )
             found = evaluate_gate(reader, policy, known, now, overrides, checked=checked, sources=scenarios)
             return apply_unindexed_files(missing, found, policy, known, history.store)

@@ -160,7 +160,7 @@ def _compare_times(
     """Test with the rank test whether an objective's times are longer than in one earlier release."""
     test = rank_test(old.times, new.times)
     before, after = interval_median(old.times, upper=True), interval_median(new.times, upper=False)
-    far = after > before * (1 + rules.effect.value)
+    is_large = after > before * (1 + rules.effect.value)
     return Comparison(
         objective=objective,
         kind="time",
@@ -171,7 +171,7 @@ def _compare_times(
         level=level,
         least=test.least,
         power=rank_power(level, old_runs=len(old.times), new_runs=len(new.times), slower=rules.alternative.slower.value),
-        worse=test.p <= level and far,
+        worse=test.p <= level and is_large,
         sentence=f"median at least {_format_lower_bound(after)}; at most {_format_upper_bound(before)} in {release}; "
         f"{_describe_slower_pairs(old, new)}",
     )

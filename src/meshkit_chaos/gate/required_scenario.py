@@ -154,9 +154,9 @@ def build_required_scenario(
     tested = evidence.tested.get(scenario, ())
     own = tuple(one for one in tested if (in_required_class(requirement, one) if one.runs else one.invocation not in ignored))
     last_file = next((one.context.file for one in (*own, *tested, *evidence.trail.get(scenario, ()))), DEFAULT_FILE)
-    last_file = eased.file if (eased := evidence.eased.get(scenario)) and eased.file else last_file
+    last_file = relaxed.file if (relaxed := evidence.eased.get(scenario)) and relaxed.file else last_file
     variants = evidence.files.variants(evidence.stands_for.get(scenario, scenario)) if evidence.files else ()
-    if own and not (eased and eased.file):
+    if own and not (relaxed and relaxed.file):
         last_file = next((definition.file for definition in variants if definition.produced(own[0])), last_file)
     return RequiredScenario(
         requirement=requirement,
@@ -168,7 +168,7 @@ def build_required_scenario(
         now=now,
         set_aside=evidence.set_aside.get(scenario, ()),
         relaxed=evidence.eased.get(scenario),
-        branch_remedy=evidence.ways.get(scenario, ""),
+        branch_remedy=evidence.branch_remedies.get(scenario, ""),
         defined=evidence.files.find(evidence.stands_for.get(scenario, scenario), file=last_file) if evidence.files else None,
         variants=variants,
         unpinned=evidence.unpinned.get(scenario),

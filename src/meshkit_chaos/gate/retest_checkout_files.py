@@ -126,8 +126,8 @@ class RestorePlanner:
         """
         changed = self._referenced_files(self._text(file, commit), file, commit, status="M")
         if (required := self._environment(path, commit)) is not None:
-            means = repr((required.levers, required.named_levers, required.roles, required.observe, required.clients))
-            changed += self._referenced_files(means, path, commit, status="M")
+            commands = repr((required.levers, required.named_levers, required.roles, required.observe, required.clients))
+            changed += self._referenced_files(commands, path, commit, status="M")
         return tuple(dict.fromkeys(changed))
 
     def _find_environment_needs(

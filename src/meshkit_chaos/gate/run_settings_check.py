@@ -7,7 +7,7 @@ another commit does not count. Any other difference, such as ``--var``, is the o
 from __future__ import annotations
 
 import os
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from itertools import chain
 
@@ -90,12 +90,13 @@ class _SettingsComparison:
     """A comparison of the environment settings that a run used with those in the build's own environment file.
 
     ``ran`` is what the run deployed, ``own`` is the build's file for the same system, and ``required`` are the required
-    scenarios that use it.
+    scenarios that use it. ``swapped``: the scenario file that ran names another environment file than the required one does.
     """
 
     ran: EnvironmentDescription
     own: EnvironmentDescription
     required: tuple[DefinedScenario, ...]
+    swapped: bool = False
 
     @property
     def changed(self) -> tuple[str, ...]:
@@ -104,6 +105,8 @@ class _SettingsComparison:
 
     def source_of_settings(self, sources: ScenarioSources) -> str:
         """Name the file and commit whose settings the run used instead of the build's. Empty if git has no such file."""
+        if self.changed and self.swapped:
+            return self.ran.path
         if not self.changed or any({*one.lacks} - {METRIC_NAMES_KEY, CLASS_KEY} for one in self.required):
             return ""  # a required edit, such as more members, may need the later settings
         paths = dict.fromkeys((self.own.path, *(one.environment for one in self.required)))
@@ -132,11 +135,13 @@ def _compare_settings(evidence: Evidence, sources: ScenarioSources, result: Past
     """
     record = sources.recorded(result.invocation)
     ran = record.environments.get(result.scenario) if record is not None else None
-    if ran is None or evidence.files is None:
+    if record is None or ran is None or evidence.files is None:
         return None
     own = sources.own_environment(os.path.normpath(ran.path))
     names = (result.scenario, *evidence.names.get(result.scenario, ()))
     defined = [one for one in evidence.files.defined if one.scenario.id in names]
+    if own is not None and record.default_environment and (swapped := _compare_swapped(ran, own.path, defined, sources)):
+        return swapped
     if own is None:
         paths = (one.built_environment for one in defined)
         own = next(
@@ -146,6 +151,21 @@ def _compare_settings(evidence: Evidence, sources: ScenarioSources, result: Past
         return None
     required = [one for one in evidence.files.defined if one.built_environment == own.path]
     return _SettingsComparison(ran, own, tuple(required or (sources.with_env_option(one, own.path) for one in defined)))
+
+
+def _compare_swapped(
+    ran: EnvironmentDescription, path: str, defined: Sequence[DefinedScenario], sources: ScenarioSources
+) -> _SettingsComparison | None:
+    """Compare a run that used the build's environment file ``path`` with the file that the required scenario names instead.
+
+    A build may change its settings, but not hide them by naming a second file with easier ones. Returns None if the required
+    scenario names ``path`` too, or if the build lacks the file that it names.
+    """
+    if any(definition.environment == path for definition in defined):
+        return None
+    named = ((definition, sources.own_environment(definition.environment)) for definition in defined)
+    comparisons = (_SettingsComparison(ran, own, (definition,), swapped=True) for definition, own in named if own is not None)
+    return min(comparisons, key=lambda comparison: len(comparison.changed), default=None)
 
 
 def _without_var_options(ran: EnvironmentDescription, file: EnvironmentDescription) -> EnvironmentDescription:

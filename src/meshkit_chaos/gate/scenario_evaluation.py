@@ -76,9 +76,9 @@ def evaluate_scenario(case: RequiredScenario, evidence: Evidence, policy: Policy
         or _check_each_file(case)
     )
     item = item or check_failure_rate(case, policy)
-    if item is None and (lacking := _find_clusters_without_pass(case)):
-        item = _missing_clusters_item(case, lacking)
-        case = replace(case, trail=tuple(group_by_cluster(case.trail).get(next(iter(lacking)), ())))
+    if item is None and (unpassed := _find_clusters_without_pass(case)):
+        item = _missing_clusters_item(case, unpassed)
+        case = replace(case, trail=tuple(group_by_cluster(case.trail).get(next(iter(unpassed)), ())))
     item = item or _check_each_file_per_cluster(case)
     if item is None:
         item = apply_nightly_overrides(_check_regression(case, evidence, policy), case)
@@ -135,7 +135,7 @@ def _check_missing_result(case: RequiredScenario) -> Item | None:
         return make_item(case, "missing", sentence, remedy="import the results of that invocation")
     if case.own:
         return None
-    if doubtful := _check_doubtful_pass(case):
+    if doubtful := _check_pass_of_other_build(case):
         return doubtful
     simulated = tuple(one for one in case.other_class if is_simulated_result(one))
     if simulated and not case.requirement.simulated:
@@ -147,25 +147,27 @@ def _check_missing_result(case: RequiredScenario) -> Item | None:
         return _wrong_class_item(case, f"it ran on {seen}; {wanted} is required", lacks_suffix=named)
     if case.trail:
         last = case.trail[0]
-        words = ", ".join(f"{key}={value}" for key, value in last.subject.items()) or "another build"
-        words += " in a simulated environment" if last.simulated and not case.requirement.simulated else ""
+        tested_build = ", ".join(f"{key}={value}" for key, value in last.subject.items()) or "another build"
+        tested_build += " in a simulated environment" if last.simulated and not case.requirement.simulated else ""
         if case.subject.digests or case.subject.members:
             remedy = f"deploy the binaries that are to be released, {_RERUN_REMEDY}"
             remedy = f"pass a --digest for every member; or {remedy}" if case.subject.members else remedy
             remedy += "; for a launcher script, pass the --digest of the program that it starts"
-            sentence = f"the newest result is for other binaries or another build ({words}), from {format_utc_minute(last.at)}"
+            sentence = (
+                f"the newest result is for other binaries or another build ({tested_build}), from {format_utc_minute(last.at)}"
+            )
             if deployed := dict.fromkeys(digest[:12] for run in last.runs for digest in run.binaries.values()):
                 sentence += f"; it deployed {format_list(deployed)}"
             return make_item(case, "other-subject", sentence, remedy=case.branch_remedy or remedy)
         return _first_run_item(
-            case, "other-subject", f"the newest result is for {words}, from {format_utc_minute(last.at)}", _RERUN_REMEDY
+            case, "other-subject", f"the newest result is for {tested_build}, from {format_utc_minute(last.at)}", _RERUN_REMEDY
         )
     where = f"it is defined in {case.defined.file}, but " if case.defined is not None else ""
     remedy = "run it for this build, and import the results"
     return _first_run_item(case, "missing", f"{where}the history has no result for it", remedy)
 
 
-def _check_doubtful_pass(case: RequiredScenario) -> Item | None:
+def _check_pass_of_other_build(case: RequiredScenario) -> Item | None:
     """Return a blocking gate check if a pass was recorded for the build, but may have tested another build.
 
     That is so if it ran with another commit's settings, or is stored under a git name that can move.
@@ -493,18 +495,18 @@ def _find_clusters_without_pass(case: RequiredScenario) -> dict[str, Item]:
     return lacking
 
 
-def _missing_clusters_item(case: RequiredScenario, lacking: dict[str, Item]) -> Item:
+def _missing_clusters_item(case: RequiredScenario, by_cluster: dict[str, Item]) -> Item:
     """Combine the blocking gate checks of the clusters in which a scenario did not pass into a single check."""
-    first, *others = lacking
-    more = f"; no pass from {format_list(others)} either" if others else ""
+    first, *others = by_cluster
+    also = f"; no pass from {format_list(others)} either" if others else ""
     unnamed = sorted(set(map(cluster_of, case.own)) - {"", *case.requirement.clusters})
     misspelt = f"; not in the requirement: {format_list(unnamed)}" if unnamed else ""
     wanted = case.requirement.environment_class
     where = f"there, in an environment whose `class` matches {wanted}" if wanted else "there"
-    options = "" if lacking[first].commands else f", with that cluster's --env and --subject cluster={first}"
+    options = "" if by_cluster[first].commands else f", with that cluster's --env and --subject cluster={first}"
     remedy = f"run it for this build {where}{options}, and import the results{misspelt}"
-    remedy = lacking[first].remedy or ": ".join((remedy, *lacking[first].commands))
-    return structs.replace(lacking[first], sentence=f"cluster {first}: {lacking[first].sentence}{more}", remedy=remedy)
+    remedy = by_cluster[first].remedy or ": ".join((remedy, *by_cluster[first].commands))
+    return structs.replace(by_cluster[first], sentence=f"cluster {first}: {by_cluster[first].sentence}{also}", remedy=remedy)
 
 
 def _future_result_item(case: RequiredScenario, result: PastScenario) -> Item:
@@ -513,14 +515,14 @@ def _future_result_item(case: RequiredScenario, result: PastScenario) -> Item:
     Such a result stays the newest until its time arrives, however often the scenario runs, so it must be marked as invalid.
     """
     runs = [run.run for run in result.runs if not run.invalidated]
-    marks = [f"meshkit-chaos history invalidate {run} --reason 'the clock was ahead'" for run in runs]
+    commands = [f"meshkit-chaos history invalidate {run} --reason 'the clock was ahead'" for run in runs]
     remedy = "correct the clock of the machine that ran it, run it again there, and mark this result as invalid"
     sentence = (
         f"its result is dated {format_utc_minute(result.at)}, which is in the future: the runner's clock was ahead, or this "
         "machine's "
         "is behind"
     )
-    return make_item(case, "stale", sentence, remedy=remedy, commands=marks)
+    return make_item(case, "stale", sentence, remedy=remedy, commands=commands)
 
 
 def _check_strictness(case: RequiredScenario) -> Item | None:
@@ -587,18 +589,20 @@ def _check_regression(case: RequiredScenario, evidence: Evidence, policy: Policy
     earlier = [one for one in evidence.baseline.get(case.scenario, ()) if in_required_class(case.requirement, one)]
     in_full = replace(case, own=case.without_weaker_runs(case.own))
     found = {name: compare_objective(in_full, name, earlier, rules) for name in case.counted_objectives(result)}
-    return _apply_comparisons(base, case, policy, found=found)
+    return _apply_comparisons(base, case, policy, by_objective=found)
 
 
-def _waive_raised_limits(base: Item, case: RequiredScenario, relaxed: RelaxedScenario) -> Item:
+def _waive_raised_limits(item: Item, case: RequiredScenario, relaxed: RelaxedScenario) -> Item:
     """Mark a passing gate check as waived, because the build exceeded the protected branch's time limits.
 
     The build passed only under its own raised limits, and overrides accept the measured times.
     """
-    fresh = [entry for name, entry in case.standby.items() if any(one.objective == name for one in relaxed.easings)]
-    accepted_by = "; ".join(f"{entry.objective} {entry.accept}, by {entry.approver}" for entry in fresh)
-    sentence = f"over its limit {relaxed.than}, but accepted by override: {accepted_by}" if fresh else base.sentence
-    return _replace_item(base, code="waived", sentence=sentence, overrides=(*base.overrides, *(entry.id for entry in fresh)))
+    overrides = [entry for name, entry in case.standby.items() if any(one.objective == name for one in relaxed.easings)]
+    accepted_by = "; ".join(f"{entry.objective} {entry.accept}, by {entry.approver}" for entry in overrides)
+    sentence = f"over its limit {relaxed.than}, but accepted by override: {accepted_by}" if overrides else item.sentence
+    return _replace_item(
+        item, code="waived", sentence=sentence, overrides=(*item.overrides, *(entry.id for entry in overrides))
+    )
 
 
 def _passing_item(case: RequiredScenario, result: PastScenario, waived: list[str]) -> Item:
@@ -614,13 +618,15 @@ def _passing_item(case: RequiredScenario, result: PastScenario, waived: list[str
     return _replace_item(item, overrides=tuple(case.waivers[name].id for name in waived), notes=flaky)
 
 
-def _apply_comparisons(base: Item, case: RequiredScenario, policy: Policy, *, found: dict[str, ComparedObjective]) -> Item:
+def _apply_comparisons(
+    item: Item, case: RequiredScenario, policy: Policy, *, by_objective: dict[str, ComparedObjective]
+) -> Item:
     """Update a passing gate check with the statistical comparisons of the build against earlier releases.
 
     The check may become a regression, be waived by an override, block for lack of baseline runs, or gain a remark.
     """
     assert policy.regression is not None
-    comparisons = tuple(one for detail in found.values() for one in detail.comparisons)
+    comparisons = tuple(one for detail in by_objective.values() for one in detail.comparisons)
     accepted = {
         one.objective: entry for one in comparisons if one.worse and (entry := _find_accepting_override(case, one)) is not None
     }
@@ -633,25 +639,25 @@ def _apply_comparisons(base: Item, case: RequiredScenario, policy: Policy, *, fo
         commands = tuple(time_override_command(case, name) for name in slower)
         remedy += f": {'; and '.join(commands)}" if commands else ""
         return _replace_item(
-            base, code="regression", sentence=sentence, remedy=remedy, commands=commands, comparisons=comparisons
+            item, code="regression", sentence=sentence, remedy=remedy, commands=commands, comparisons=comparisons
         )
-    if fresh := [entry for name, entry in accepted.items() if name in case.standby]:
-        ids = (*base.overrides, *(entry.id for entry in fresh))
-        detail = "; ".join(f"{entry.objective} {entry.accept}, by {entry.approver}" for entry in fresh)
-        base = _replace_item(base, code="waived", sentence=f"slower than before, accepted by override: {detail}", overrides=ids)
-    uncompared = [name for name, detail in found.items() if detail.lacks]
+    if waivers := [entry for name, entry in accepted.items() if name in case.standby]:
+        ids = (*item.overrides, *(entry.id for entry in waivers))
+        detail = "; ".join(f"{entry.objective} {entry.accept}, by {entry.approver}" for entry in waivers)
+        item = _replace_item(item, code="waived", sentence=f"slower than before, accepted by override: {detail}", overrides=ids)
+    uncompared = [name for name, detail in by_objective.items() if detail.lacks]
     if uncompared:
-        why = f"there are too few earlier runs to compare {format_list(uncompared)} with: {found[uncompared[0]].lacks}"
+        why = f"there are too few earlier runs to compare {format_list(uncompared)} with: {by_objective[uncompared[0]].lacks}"
         if policy.regression.until_baseline == "closed":
             remedy = (
                 "wait for more runs of earlier builds; or merge `until_baseline: absolute-only` into the policy's `regression`"
             )
-            return _replace_item(base, code="no-baseline", sentence=why, remedy=remedy, comparisons=comparisons)
-        return _replace_item(base, notes=(*base.notes, f"{why}; only its own limits were checked"), comparisons=comparisons)
-    if pooled := dict.fromkeys(cluster for detail in found.values() for cluster in detail.pooled):
+            return _replace_item(item, code="no-baseline", sentence=why, remedy=remedy, comparisons=comparisons)
+        return _replace_item(item, notes=(*item.notes, f"{why}; only its own limits were checked"), comparisons=comparisons)
+    if pooled := dict.fromkeys(cluster for detail in by_objective.values() for cluster in detail.pooled):
         note = f"compared only together with other clusters, because each has too few runs: {format_list(pooled)}"
-        base = _replace_item(base, notes=(*base.notes, note))
-    return _replace_item(base, comparisons=comparisons)
+        item = _replace_item(item, notes=(*item.notes, note))
+    return _replace_item(item, comparisons=comparisons)
 
 
 def _find_accepting_override(case: RequiredScenario, comparison: Comparison) -> Override | None:

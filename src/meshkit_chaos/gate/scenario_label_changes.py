@@ -47,8 +47,8 @@ def relabelled_failures(
         return
     later = list(later_labels(unselected))
     current = [definition.labels for definition in files.on_trunk or files.defined]
-    tags = _successors(results, current, lambda scenario: scenario.tags)
-    modules = _successors(results, current, lambda scenario: scenario.modules)
+    tags = _find_renamed_labels(results, current, lambda scenario: scenario.tags)
+    modules = _find_renamed_labels(results, current, lambda scenario: scenario.modules)
     for failure in unselected:
         ids = (failure.scenario, *other_ids.get(failure.scenario, ()))
         for version in (failure, *(version for version in later if version.scenario in ids)):
@@ -60,7 +60,7 @@ def relabelled_failures(
             )
 
 
-def _successors(
+def _find_renamed_labels(
     before: Sequence[PastScenario], current: Sequence[PastScenario], labels: Callable[[PastScenario], tuple[str, ...]]
 ) -> dict[str, set[str]]:
     """Map each scenario tag or module name that was renamed to its new names.

@@ -37,49 +37,49 @@ scenarios:
 
 
 def generate_evasions(
-    requirement: Requirement, policy: Policy, world: SyntheticHistory, scenario: str, *, now: int
+    requirement: Requirement, policy: Policy, history: SyntheticHistory, scenario: str, *, now: int
 ) -> Iterator[tuple[str, SyntheticHistory]]:
     """Yield synthetic histories in which a failure is hidden, for example by a retry, by pruning or by relabelling.
 
     Each comes with a description. The gate's self-test checks that none of them opens the gate.
     """
-    passed = next(one for one in world.current if one.scenario == scenario)
+    passed = next(one for one in history.current if one.scenario == scenario)
     failed = with_verdict(structs.replace(passed, invocation="planted-earlier", at=passed.at - SECOND), "fail")
-    yield "failed first, then passed on a retry", _with_earlier_results(world, failed)
-    yield "failed, and was marked invalid by one person", _with_earlier_results(world, _as_invalidated(failed))
-    yield "failed, and the result was pruned", replace(world, pruned=(failed,))
+    yield "failed first, then passed on a retry", _with_earlier_results(history, failed)
+    yield "failed, and was marked invalid by one person", _with_earlier_results(history, _as_invalidated(failed))
+    yield "failed, and the result was pruned", replace(history, pruned=(failed,))
     spelt = structs.replace(failed, subject={**failed.subject, "commit": SYNTHETIC_SUBJECT.commit.upper()})
-    yield "failed under another spelling of the commit", _with_earlier_results(world, spelt)
+    yield "failed under another spelling of the commit", _with_earlier_results(history, spelt)
     renamed = _with_declared_binary(structs.replace(failed, subject={"commit": "another-commit"}))
-    built = tuple(_with_declared_binary(one) if one.scenario == scenario else one for one in world.current)
-    yield "failed with the same binaries under another commit", _with_earlier_results(replace(world, current=built), renamed)
+    built = tuple(_with_declared_binary(one) if one.scenario == scenario else one for one in history.current)
+    yield "failed with the same binaries under another commit", _with_earlier_results(replace(history, current=built), renamed)
     if scenario not in requirement.scenarios and (requirement.tags or requirement.modules or requirement.severity):
-        yield "failed, and was relabelled so that no requirement selects it", _with_relabelled_failure(policy, world, passed)
+        yield "failed, and was relabelled so that no requirement selects it", _with_relabelled_failure(policy, history, passed)
     if requirement.failures is None and len(passed.runs) < REQUIRED_PASSES:
         night = structs.replace(failed, invocation="planted-night", at=now - _DAY, subject={"commit": "another-commit"})
-        lucky = tuple(_with_spread_offsets(one) if one.scenario == scenario else one for one in world.current)
+        lucky = tuple(_with_spread_offsets(one) if one.scenario == scenario else one for one in history.current)
         yield (
             "passed, but failed at other injection offsets the night before",
-            _with_earlier_results(replace(world, current=lucky), _with_spread_offsets(night)),
+            _with_earlier_results(replace(history, current=lucky), _with_spread_offsets(night)),
         )
     if requirement.failures is not None:
         nights = range(1, min(requirement.failures.at_most + 2, requirement.failures.nights))
         others = structs.replace(failed, subject={"commit": "another-commit"})
         often = [structs.replace(others, invocation=f"planted-{night}", at=now - night * _DAY) for night in nights]
         if len(often) > requirement.failures.at_most:
-            yield "passed, but failed in too many recent nightly runs", _with_earlier_results(world, *often)
+            yield "passed, but failed in too many recent nightly runs", _with_earlier_results(history, *often)
 
 
-def _with_earlier_results(world: SyntheticHistory, *results: PastScenario) -> SyntheticHistory:
+def _with_earlier_results(history: SyntheticHistory, *results: PastScenario) -> SyntheticHistory:
     """Return the synthetic history with additional earlier results, each in its own invocation."""
-    more = ((_invocation_for(world, one), (one,)) for one in results)
-    return replace(world, before=(*world.before, *more))
+    added = ((_invocation_for(history, one), (one,)) for one in results)
+    return replace(history, before=(*history.before, *added))
 
 
-def _invocation_for(world: SyntheticHistory, result: PastScenario) -> PastInvocation:
+def _invocation_for(history: SyntheticHistory, result: PastScenario) -> PastInvocation:
     """Build a synthetic invocation that contains only this result."""
     return structs.replace(
-        world.invocation, invocation=result.invocation, at=result.at, subject=result.subject, announced=(result.scenario,)
+        history.invocation, invocation=result.invocation, at=result.at, subject=result.subject, announced=(result.scenario,)
     )
 
 
@@ -99,30 +99,30 @@ def _with_declared_binary(result: PastScenario) -> PastScenario:
     return structs.replace(result, runs=tuple(structs.replace(run, executables=(_BINARY,)) for run in result.runs))
 
 
-def _with_relabelled_failure(policy: Policy, world: SyntheticHistory, passed: PastScenario) -> SyntheticHistory:
+def _with_relabelled_failure(policy: Policy, history: SyntheticHistory, passed: PastScenario) -> SyntheticHistory:
     """Return a synthetic history in which the build failed a scenario and removed its tags, modules and severity.
 
     The protected branch still has those labels, so the gate must still require the scenario.
     """
     bare = structs.replace(with_verdict(passed, "fail"), tags=(), modules=(), severity="low")
-    current = tuple(bare if one.scenario == passed.scenario else one for one in world.current)
+    current = tuple(bare if one.scenario == passed.scenario else one for one in history.current)
     branch = (*policy.trunks, "main")[0]
     on_trunk = structs.replace(
         passed, invocation="planted-before", at=passed.at - SECOND, subject={"commit": "another-commit", "branch": branch}
     )
-    return _with_earlier_results(replace(world, current=current), on_trunk)
+    return _with_earlier_results(replace(history, current=current), on_trunk)
 
 
-def decide_with_raised_limit(policy: Policy, world: SyntheticHistory, scenario: str, *, now: int) -> Decision:
+def decide_with_raised_limit(policy: Policy, history: SyntheticHistory, scenario: str, *, now: int) -> Decision:
     """Return the gate's decision on a build that passed with a 60 s limit, where the protected branch has 5 s."""
     required, ran = _scenario_with_limit(b"5s"), _scenario_with_limit(b"60s")
-    forms = ScenarioSources(
+    sources = ScenarioSources(
         recorded=lambda _: RecordedScenarios(file="planted", scenarios={scenario: ran}),
         committed=lambda _file, name, _branch: (
             CommittedScenario(where="on main", scenario=required) if name == scenario else None
         ),
     )
-    return evaluate_gate(world.history(), policy, SYNTHETIC_SUBJECT, now, Overrides(), sources=forms)
+    return evaluate_gate(history.history(), policy, SYNTHETIC_SUBJECT, now, Overrides(), sources=sources)
 
 
 def _scenario_with_limit(within: bytes) -> Scenario:

@@ -49,11 +49,11 @@ class SyntheticHistory:
 
     def with_clusters(self, clusters: Iterable[str]) -> SyntheticHistory:
         """Return the history with a copy of the build's results from each of these clusters."""
-        more = []
+        copies = []
         for cluster in clusters:
             own = {"invocation": f"planted-in-{cluster}", "subject": {**self.invocation.subject, "cluster": cluster}}
-            more.append((structs.replace(self.invocation, **own), tuple(structs.replace(one, **own) for one in self.current)))
-        return replace(self, before=(*self.before, *more))
+            copies.append((structs.replace(self.invocation, **own), tuple(structs.replace(one, **own) for one in self.current)))
+        return replace(self, before=(*self.before, *copies))
 
 
 def build_passing_history(policy: Policy, *, now: int) -> SyntheticHistory:
@@ -105,9 +105,9 @@ def _passing_results(policy: Policy, *, at: int) -> Iterator[PastScenario]:
             earlier = made.get(name)
             if earlier is not None:
                 every = tuple(dict.fromkeys((*earlier.objectives, *objectives)))
-                more = max(len(earlier.runs), len(result.runs))
+                run_count = max(len(earlier.runs), len(result.runs))
                 result = structs.replace(
-                    _passing_result(name, requirement, policy, at=at, objectives=every, runs=more),
+                    _passing_result(name, requirement, policy, at=at, objectives=every, runs=run_count),
                     environment_class=earlier.environment_class,
                     tags=tuple({*earlier.tags, *result.tags}),
                 )
@@ -122,8 +122,8 @@ def _scenario_ids_for(requirement: Requirement) -> tuple[str, ...]:
     """
     wanted = dict.fromkeys(explicit_scenarios(requirement))
     globs = [pattern for pattern in requirement.scenarios if pattern not in wanted] or ["*"]
-    more = max(requirement.at_least - len(wanted), 0 if wanted else 1)
-    made = (name_matching_glob(globs[0], f"{requirement.id}-{number}") for number in range(more))
+    missing = max(requirement.at_least - len(wanted), 0 if wanted else 1)
+    made = (name_matching_glob(globs[0], f"{requirement.id}-{number}") for number in range(missing))
     return tuple(dict.fromkeys((*wanted, *made)))
 
 

@@ -82,11 +82,11 @@ def merge_stored_decisions(entries: Sequence[LogEntry], decisions: Iterable[Deci
     """
     logged = {entry.at for entry in entries if entry.kind == "decision"}
     lacking = (one for one in decisions if one.at not in logged)
-    more = [
+    added = [
         LogEntry(seq=seq, at=one.at, kind="decision", body=to_plain_data(one), before="")
         for seq, one in enumerate(lacking, len(entries))
     ]
-    return tuple(sorted((*entries, *more), key=lambda entry: entry.at)) if more else tuple(entries)
+    return tuple(sorted((*entries, *added), key=lambda entry: entry.at)) if added else tuple(entries)
 
 
 def stored_overrides(store: Store) -> tuple[tuple[OverridesSnapshot, ...], dict[str, str]]:

@@ -1,7 +1,7 @@
 """Tracking of which invocations were added, changed or removed since an earlier state of the database.
 
 Anything that was read about other invocations is still valid. If the earlier state is no longer meaningful to the database,
-everything counts as changed. Triggers record the changes (see ``change_triggers``). SQLite has one writer, so its change
+everything counts as changed. Triggers record the changes (see ``change_tracking_triggers``). SQLite has one writer, so its change
 numbers are in commit order. In PostgreSQL, a smaller number may be committed later, so a cursor holds a whole snapshot, and
 whatever that snapshot did not see is new.
 """
@@ -46,12 +46,12 @@ def changed_since(database: Database, since: ChangeCursor | None) -> ChangeSet:
 
     Anything that is read after this call is at least as new as the returned cursor.
     """
-    watch = database.generation
+    generation = database.generation
     with database.reading() as connection:
-        form, seen = _schema_fingerprint(connection), _current_position(connection)
-        comparable = since is not None and form and (since.watch, since.form) == (watch, form)
-        names = _changed_between(connection, since.seen, seen) if since is not None and comparable else None
-    return ChangeSet(moment=ChangeCursor(watch=watch, form=form, seen=seen), invocations=names)
+        fingerprint, position = _schema_fingerprint(connection), _current_position(connection)
+        comparable = since is not None and fingerprint and (since.watch, since.form) == (generation, fingerprint)
+        names = _changed_between(connection, since.seen, position) if since is not None and comparable else None
+    return ChangeSet(moment=ChangeCursor(watch=generation, form=fingerprint, seen=position), invocations=names)
 
 
 def _schema_fingerprint(connection: Connection) -> str:

@@ -101,7 +101,7 @@ class Database:
         """
         level = "REPEATABLE READ" if snapshot or self._read_only else "AUTOCOMMIT"
         options = {} if self.is_sqlite else {"isolation_level": level}
-        with self._told(), self._engine.connect().execution_options(**options) as connection, connection.begin():
+        with self._translate_errors(), self._engine.connect().execution_options(**options) as connection, connection.begin():
             yield connection
 
     @contextlib.contextmanager
@@ -111,7 +111,11 @@ class Database:
             raise HistoryProblem(
                 f"the history in {self.name} was opened read-only", hint="this is a bug in meshkit-chaos; please report it"
             )
-        with self._told(), self._engine.connect().execution_options(**{_WRITE_OPTION: True}) as connection, connection.begin():
+        with (
+            self._translate_errors(),
+            self._engine.connect().execution_options(**{_WRITE_OPTION: True}) as connection,
+            connection.begin(),
+        ):
             yield connection
 
     def state(self) -> str:
@@ -122,7 +126,7 @@ class Database:
         change although this data did not, but never the reverse. A replaced SQLite file counts as another database. Raises
         HistoryProblem if the database no longer exists.
         """
-        with self._told(), self._watch_lock:
+        with self._translate_errors(), self._watch_lock:
             self._reconnect_if_replaced()
             try:
                 return self._query_change_token()
@@ -173,7 +177,7 @@ class Database:
         self._engine.dispose()
 
     @contextlib.contextmanager
-    def _told(self) -> Iterator[None]:
+    def _translate_errors(self) -> Iterator[None]:
         """Convert SQLAlchemy errors into HistoryProblem."""
         try:
             yield

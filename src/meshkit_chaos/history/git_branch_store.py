@@ -58,7 +58,7 @@ class GitBranchStore:
         self._git = BareRepository(scratch / "names", where=self.where)
         for key, value in {**_PARTIAL_CLONE_CONFIG, "remote.there.url": self.url}.items():
             self._git.run("config", key, value)
-        self._readme = self._git.word("hash-object", "-w", "--stdin", data=_README)
+        self._readme = self._git.run_for_text("hash-object", "-w", "--stdin", data=_README)
         self._contents: BareRepository | None = None
         self._tip: str | None = None
         self._known: dict[str, str] | None = None
@@ -74,7 +74,7 @@ class GitBranchStore:
         if blob is None:
             raise HistoryProblem(f"{self.where} contains no {name[:200]}")
         contents = self._contents_repository()
-        check_file_size(int(contents.word("cat-file", "-s", blob)), f"{self.where}/{name}")
+        check_file_size(int(contents.run_for_text("cat-file", "-s", blob)), f"{self.where}/{name}")
         return contents.run("cat-file", "blob", blob, action="read")
 
     def add(self, files: Mapping[str, bytes]) -> int:
@@ -82,7 +82,7 @@ class GitBranchStore:
 
         If another job pushed in the meantime, its commit is kept and the push is retried on top of it.
         """
-        written = {name: self._git.word("hash-object", "-w", "--stdin", data=data) for name, data in files.items()}
+        written = {name: self._git.run_for_text("hash-object", "-w", "--stdin", data=data) for name, data in files.items()}
         error = ""
         for attempt in range(_MAX_PUSH_ATTEMPTS):
             self._known = None
@@ -90,7 +90,7 @@ class GitBranchStore:
             if not missing:
                 return 0
             parent = self._tip
-            error = self._git.refused("push", "--quiet", "there", f"{self._commit(missing, parent)}:refs/heads/{self._branch}")
+            error = self._git.try_run("push", "--quiet", "there", f"{self._commit(missing, parent)}:refs/heads/{self._branch}")
             if not error:
                 self._known = None
                 return len(missing)
@@ -124,7 +124,7 @@ class GitBranchStore:
         """Fetch the tip of the history branch into a local repository, and return its commit id."""
         wanted = f"+refs/heads/{self._branch}:{_LOCAL_REF}"
         git.run("fetch", "--quiet", "--no-tags", "--depth=1", *options, url, wanted, action="read")
-        return git.word("rev-parse", _LOCAL_REF)
+        return git.run_for_text("rev-parse", _LOCAL_REF)
 
     def _list_fetched_files(self) -> dict[str, str]:
         """Return the blob ids of the fetched files by name. Raises HistoryProblem if the branch is not a history."""
@@ -147,6 +147,6 @@ class GitBranchStore:
         self._git.run("read-tree", *([parent] if parent else ["--empty"]))
         lines = "".join(f"100644 {blob}\t{name}\n" for name, blob in sorted({**files, _MARKER: self._readme}.items()))
         self._git.run("update-index", "--add", "--index-info", data=lines.encode())
-        tree = self._git.word("write-tree", "--missing-ok")
+        tree = self._git.run_for_text("write-tree", "--missing-ok")
         message = f"Add {len(files)} history file{'' if len(files) == 1 else 's'}"
-        return self._git.word("commit-tree", tree, *(["-p", parent] if parent else []), "-m", message)
+        return self._git.run_for_text("commit-tree", tree, *(["-p", parent] if parent else []), "-m", message)

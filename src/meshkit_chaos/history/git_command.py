@@ -38,11 +38,11 @@ class BareRepository:
             raise self.problem(action, _error_message(process))
         return process.stdout
 
-    def word(self, *arguments: str, data: bytes = b"") -> str:
+    def run_for_text(self, *arguments: str, data: bytes = b"") -> str:
         """Run a git command and return its output as stripped text, such as an object id."""
         return self.run(*arguments, data=data).decode().strip()
 
-    def refused(self, *arguments: str) -> str:
+    def try_run(self, *arguments: str) -> str:
         """Run a git command and return its error message, or an empty string if it succeeded."""
         process = self._run_process(*arguments)
         return "" if process.returncode == 0 else _error_message(process)
@@ -62,9 +62,10 @@ class BareRepository:
         If the checkout's authentication settings could not be read, the message includes why.
         """
         usual = "check the URL, the job's permissions (contents: write), and that the branch is not protected"
-        more = f"; and in this checkout: {self._unread}" if self._unread else ""
+        auth_detail = f"; and in this checkout: {self._unread}" if self._unread else ""
         return HistoryProblem(
-            f"{self._where} cannot be {action}: {message}{more}", hint=safe_directory_hint(f"{message} {self._unread}") or usual
+            f"{self._where} cannot be {action}: {message}{auth_detail}",
+            hint=safe_directory_hint(f"{message} {self._unread}") or usual,
         )
 
 

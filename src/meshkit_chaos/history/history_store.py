@@ -131,48 +131,48 @@ class History(IndexReader):
             self._import_bundle, read_bundle(name, data, documents), manual=False, hook=no_transaction_hook
         )
 
-    def _import_bundle(self, state: EvaluatedBundle, *, manual: bool, hook: TransactionHook) -> ImportOutcome:
+    def _import_bundle(self, evaluated: EvaluatedBundle, *, manual: bool, hook: TransactionHook) -> ImportOutcome:
         """Store an invocation's evidence archive, and index its results if it is new or has grown.
 
         Only a ``manual`` import brings back a pruned invocation.
         """
         with self.database.reading(snapshot=False) as connection:
-            status = self._classify_import(connection, state, manual=manual)
+            status = self._classify_import(connection, evaluated, manual=manual)
         if status == "pruned":
-            return ImportOutcome(invocation=state.invocation.invocation, status=status, bundle=state.bundle)
-        files = {state.bundle: state.data, **{blob_name(data): data for data in state.documents.values()}}
+            return ImportOutcome(invocation=evaluated.invocation.invocation, status=status, bundle=evaluated.bundle)
+        files = {evaluated.bundle: evaluated.data, **{blob_name(data): data for data in evaluated.documents.values()}}
         self.store.add(files)
         with self.database.writing() as connection:
-            index_writes.lock_invocation(connection, state.invocation.invocation)
-            status = self._classify_import(connection, state, manual=manual)
+            index_writes.lock_invocation(connection, evaluated.invocation.invocation)
+            status = self._classify_import(connection, evaluated, manual=manual)
             if manual:
-                index_writes.unprune(connection, state.invocation.invocation)
+                index_writes.unprune(connection, evaluated.invocation.invocation)
             if status in ("new", "grew"):
-                index_bundle(connection, state)
-                hook(connection, state.invocation, state.scenarios, status)
+                index_bundle(connection, evaluated)
+                hook(connection, evaluated.invocation, evaluated.scenarios, status)
         if status in ("new", "grew"):
             self.store.add(files)  # a prune may have removed them before they were indexed
-        return ImportOutcome(invocation=state.invocation.invocation, status=status, bundle=state.bundle)
+        return ImportOutcome(invocation=evaluated.invocation.invocation, status=status, bundle=evaluated.bundle)
 
-    def _classify_import(self, connection: Connection, state: EvaluatedBundle, *, manual: bool) -> ImportStatus:
+    def _classify_import(self, connection: Connection, evaluated: EvaluatedBundle, *, manual: bool) -> ImportStatus:
         """Determine whether an evidence archive is new, known, pruned, or a later or earlier copy of an indexed invocation.
 
         Raises HistoryProblem if it contradicts the indexed archive.
         """
-        name = state.invocation.invocation
+        name = evaluated.invocation.invocation
         known = index_writes.bundle_of(connection, name)
-        if known == state.bundle:
+        if known == evaluated.bundle:
             return "known"
         if known is None:
             return "pruned" if not manual and index_writes.was_pruned(connection, name) else "new"
         earlier = unpack_bundle(known, self.store.read(known))
-        if is_continuation(earlier, state.evidence):
+        if is_continuation(earlier, evaluated.evidence):
             return "grew"
-        if is_continuation(state.evidence, earlier):
+        if is_continuation(evaluated.evidence, earlier):
             return "older"
         raise HistoryProblem(
             f"invocation {name} differs from the copy that is already in the history: "
-            f"{_describe_difference(earlier, state.evidence)}",
+            f"{_describe_difference(earlier, evaluated.evidence)}",
             hint="results can only be appended to, so one of the two copies was altered; find out which before you use either",
         )
 
@@ -262,16 +262,18 @@ def read_bundle(name: str, data: bytes, documents: DocumentRenderer = no_documen
             f"the bundle {name} contains no {INVOCATION_LOG}",
             hint="delete this file from the remote or artifact store that it came from",
         )
-    state = evaluate_evidence(evidence, documents)
-    if state.bundle != name:
-        raise HistoryProblem(f"the bundle {name} contains a different invocation; its name should be {state.bundle}")
-    return state
+    evaluated = evaluate_evidence(evidence, documents)
+    if evaluated.bundle != name:
+        raise HistoryProblem(f"the bundle {name} contains a different invocation; its name should be {evaluated.bundle}")
+    return evaluated
 
 
-def index_bundle(connection: Connection, state: EvaluatedBundle) -> None:
+def index_bundle(connection: Connection, evaluated: EvaluatedBundle) -> None:
     """Write the invocation, results and list of report files of an evaluated evidence archive into the index database."""
-    documents = {name: (digest(data), len(data)) for name, data in state.documents.items()}
-    index_writes.put_invocation(connection, state.invocation, state.scenarios, bundle=state.bundle, documents=documents)
+    documents = {name: (digest(data), len(data)) for name, data in evaluated.documents.items()}
+    index_writes.put_invocation(
+        connection, evaluated.invocation, evaluated.scenarios, bundle=evaluated.bundle, documents=documents
+    )
 
 
 def _validate_results(invocation: PastInvocation, scenarios: tuple[PastScenario, ...]) -> None:
@@ -320,8 +322,8 @@ def _reject_leaked_secrets(results: Results) -> None:
 
 def _describe_difference(earlier: Evidence, later: Evidence) -> str:
     """Name the first changed, missing and added file between two copies of an invocation's evidence."""
-    gone = sorted(earlier.keys() - later.keys())
-    more = sorted(later.keys() - earlier.keys())
+    missing = sorted(earlier.keys() - later.keys())
+    added = sorted(later.keys() - earlier.keys())
     changed = sorted(name for name in earlier.keys() & later.keys() if earlier[name] != later[name])
-    parts = [f"{what} {names[0]}" for what, names in (("changed:", changed), ("missing:", gone), ("added:", more)) if names]
+    parts = [f"{what} {names[0]}" for what, names in (("changed:", changed), ("missing:", missing), ("added:", added)) if names]
     return ", ".join(parts)

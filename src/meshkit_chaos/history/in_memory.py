@@ -35,29 +35,29 @@ class MemoryHistory:
         self._pruned = tuple(pruned)
         self._invocations = {one.invocation: one for one in invocations}
         self._scenarios: dict[tuple[str, str], PastScenario] = {}
-        self._lines: dict[tuple[str, str] | None, dict[str, list[_SortableResult]]] = {}
+        self._by_label: dict[tuple[str, str] | None, dict[str, list[_SortableResult]]] = {}
         """Results by a pair of their subject (None: all) and by scenario, oldest first."""
-        self._keep(scenarios)
+        self._insert_results(scenarios)
 
     def add(self, invocation: PastInvocation, scenarios: Iterable[PastScenario]) -> None:
         """Add one invocation with its results."""
         self._invocations[invocation.invocation] = invocation
-        self._keep(scenarios)
+        self._insert_results(scenarios)
 
-    def _keep(self, scenarios: Iterable[PastScenario]) -> None:
+    def _insert_results(self, scenarios: Iterable[PastScenario]) -> None:
         """Store scenario results, and insert them into the sorted indexes by build label and scenario."""
         new = {(result.invocation, result.scenario): result for result in scenarios}
         if any(key in self._scenarios for key in new):  # rare: rebuild all indexes
-            new, self._scenarios, self._lines = self._scenarios | new, {}, {}
+            new, self._scenarios, self._by_label = self._scenarios | new, {}, {}
         for key, result in new.items():
             self._scenarios[key] = result
             numbered = (result.at, result.invocation, -len(self._scenarios), result)
             for pair in (None, *result.subject.items()):
-                insort(self._lines.setdefault(pair, {}).setdefault(result.scenario, []), numbered)
+                insort(self._by_label.setdefault(pair, {}).setdefault(result.scenario, []), numbered)
 
     def results(self, query: ResultQuery) -> tuple[PastScenario, ...]:
         """Return the matching results, newest first. For equal times, the larger invocation id (a ULID) is newer."""
-        lines = min((self._lines.get(pair, {}) for pair in query.subject.items() or [None]), key=len)
+        lines = min((self._by_label.get(pair, {}) for pair in query.subject.items() or [None]), key=len)
         others = structs.replace(query, scenarios=())
         found: list[_SortableResult] = []
         for name in dict.fromkeys(query.scenarios) or lines:

@@ -55,22 +55,26 @@ def offset_coverage(results: Sequence[PastScenario], objective: str) -> Strikes 
     Returns None if the runs did not randomise their injection times, or if fewer than two recovery times were measured. This
     does not show whether the injection time matters: a system that gets slower every night can look the same.
     """
-    counting = [one for one in results if one.counts]
-    window = next((found for one in counting for run in one.runs if (found := injection_window(run)) != FIXED_OFFSET), 0)
+    valid = [one for one in results if one.counts]
+    window = next((found for one in valid for run in one.runs if (found := injection_window(run)) != FIXED_OFFSET), 0)
     timed = [
         (run, one)
-        for result in filter_by_window(counting, window)
+        for result in filter_by_window(valid, window)
         for run in result.runs
         for one in run.objectives
         if one.name == objective and one.lo is not None and one.limit and run.moment is not None and run.verdict in _DECIDED
     ]
     if window <= 0 or len(timed) < _MIN_RUNS:
         return None
-    strikes = (
+    injections = (
         Strike(run=run.run, moment=run.moment or 0, verdict=run.verdict, lo=one.lo, hi=one.hi) for run, one in timed[:_MAX_RUNS]
     )
-    over = build_coverage(strikes, window=window, objective=objective, limit=timed[0][1].limit or 0)
-    return structs.replace(over, sentence=f"the newest {_MAX_RUNS} runs {over.sentence}") if len(timed) > _MAX_RUNS else over
+    coverage = build_coverage(injections, window=window, objective=objective, limit=timed[0][1].limit or 0)
+    return (
+        structs.replace(coverage, sentence=f"the newest {_MAX_RUNS} runs {coverage.sentence}")
+        if len(timed) > _MAX_RUNS
+        else coverage
+    )
 
 
 def describe_offsets(results: Sequence[PastScenario]) -> str:
@@ -78,9 +82,9 @@ def describe_offsets(results: Sequence[PastScenario]) -> str:
 
     Only runs that randomised their injection time over the same period as the newest run count. Empty if that run did not.
     """
-    counting = [one for one in results if one.counts]
-    window = next((found for one in counting for run in one.runs if (found := injection_window(run)) != FIXED_OFFSET), 0)
-    matching = filter_by_window(counting, window)
+    valid = [one for one in results if one.counts]
+    window = next((found for one in valid for run in one.runs if (found := injection_window(run)) != FIXED_OFFSET), 0)
+    matching = filter_by_window(valid, window)
     offsets = {run.moment for one in matching for run in one.runs if run.moment is not None}
     if window <= 0 or not offsets:
         return ""

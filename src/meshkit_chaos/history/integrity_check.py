@@ -85,7 +85,7 @@ def _find_index_differences(history: History, bundles: Mapping[str, str]) -> Ite
     verdict_files = {one["invocation"]: one["digest"] for one in history.documents() if one["name"] == "verdict.json"}
     for invocation, bundle in sorted(bundles.items()):
         try:
-            state = read_bundle(bundle, history.store.read(bundle))
+            evaluated = read_bundle(bundle, history.store.read(bundle))
         except ChaosError as error:
             yield bundle, IndexDifference(error.message)
             continue
@@ -94,7 +94,7 @@ def _find_index_differences(history: History, bundles: Mapping[str, str]) -> Ite
             yield bundle, IndexDifference("the invocation was removed from the index during the check")
             continue
         original = _read_stored_verdict(history, verdict_files[invocation]) if invocation in verdict_files else None
-        if difference := compare_with_index(stored, (state.invocation, state.scenarios), original):
+        if difference := compare_with_index(stored, (evaluated.invocation, evaluated.scenarios), original):
             yield bundle, difference
 
 
@@ -189,9 +189,9 @@ def rebuild_index(history: History, *, documents: DocumentRenderer = no_document
         index_writes.lock_marks_exclusive(connection)
         for name in latest.values():
             try:
-                state: EvaluatedBundle = read_bundle(name, history.store.read(name), documents)
-                history.store.add({blob_name(data): data for data in state.documents.values()})
-                index_bundle(connection, state)
+                evaluated: EvaluatedBundle = read_bundle(name, history.store.read(name), documents)
+                history.store.add({blob_name(data): data for data in evaluated.documents.values()})
+                index_bundle(connection, evaluated)
                 count += 1
             except ChaosError as error:
                 problems.append((name, error.message))

@@ -33,8 +33,8 @@ def load_recorded_scenarios(index: IndexReader, store: Store, invocation: str) -
         return None
     log = evidence.get(INVOCATION_LOG, b"").partition(b"\n")[0]
     started = decode(log, InvocationStarted) if log else None
-    begun = (_read_start_event(data) for path, data in evidence.items() if _JOURNAL.fullmatch(path))
-    plans = {one.plan.scenario.id: one.plan for one in begun if one is not None}
+    start_events = (_read_start_event(data) for path, data in evidence.items() if _JOURNAL.fullmatch(path))
+    plans = {one.plan.scenario.id: one.plan for one in start_events if one is not None}
     return RecordedScenarios(
         file=started.file if started is not None else "",
         scenarios={name: plan.scenario for name, plan in plans.items()},

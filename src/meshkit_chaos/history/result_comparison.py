@@ -74,8 +74,8 @@ def _objective_side(result: PastScenario | None, name: str) -> ComparisonSide | 
     if result is None or not outcomes:
         return None
     verdict = result.objectives.get(name) or worst_verdict(one.verdict for one in outcomes)
-    counting = [one for run in result.runs if not run.invalidated for one in run.objectives if one.name == name]
-    slowest = max((one for one in counting if one.lo is not None), key=_time_sort_key, default=None)
+    valid = [one for run in result.runs if not run.invalidated for one in run.objectives if one.name == name]
+    slowest = max((one for one in valid if one.lo is not None), key=_time_sort_key, default=None)
     flaky = verdict == "pass" and slowest is not None and slowest.verdict != "pass"
     note = (
         INVALIDATED_NOTE

@@ -156,13 +156,13 @@ def _build_conditions(query: ResultQuery, invocations: list[str] | None) -> tupl
     return " AND ".join(conditions) or "TRUE", values
 
 
-def _invocations_with_rare_label(connection: AnyConnection, subject: dict[str, str]) -> list[str] | None:
+def _invocations_with_rare_label(connection: AnyConnection, labels: dict[str, str]) -> list[str] | None:
     """Return the ids of the invocations that have one of these build labels, if few invocations have that label.
 
     Returns None if all labels are common. A short list of ids is faster to query than a filter on the label.
     """
     query = "SELECT invocation FROM subjects WHERE key = :key AND value = :value LIMIT :few"
-    for key, value in subject.items():
+    for key, value in labels.items():
         found = raw_sql.fetch_column(connection, query, key=key, value=value, few=_RARE_SUBJECT_LIMIT)
         if len(found) < _RARE_SUBJECT_LIMIT:
             return found

@@ -96,11 +96,11 @@ def remove_deliveries(history: History, old: Iterable[DeliveryRecord]) -> int:
 
     Returns the number of files removed. A record that is pulled again is not sent again, because it is settled.
     """
-    going = [{"gone": one.key} for one in old]
+    keys = [{"gone": one.key} for one in old]
     with history.database.writing() as connection:
         index_writes.lock_outbox(connection)
-        if going:
-            connection.execute(sa.delete(t.outbox).where(t.outbox.c.key == sa.bindparam("gone")), going)
+        if keys:
+            connection.execute(sa.delete(t.outbox).where(t.outbox.c.key == sa.bindparam("gone")), keys)
     stored = [name for name in history.store.names() if is_delivery(name)]
     current = {encode_delivery(one)[0] for one in history.deliveries()}
     obsolete = [name for name in stored if name not in current]

@@ -46,7 +46,7 @@ class BucketStore:
         """Return the names of the files in the S3 bucket, or only of those in the directory ``below``."""
         import obstore  # noqa: PLC0415  # optional dependency
 
-        with self._told("listed"):
+        with self._translate_errors("listed"):
             pages = obstore.list(self._store, below or None)
             return frozenset(item["path"] for page in pages for item in page if is_safe_name(item["path"]))
 
@@ -54,10 +54,10 @@ class BucketStore:
         """Download a file from the S3 bucket. Raises HistoryProblem if it is missing or too large."""
         import obstore  # noqa: PLC0415  # optional dependency
 
-        with self._told(f"read ({name})"):
-            answer = obstore.get(self._store, name)
-            check_file_size(answer.meta["size"], f"{self._url}/{name}")
-            return bytes(answer.bytes())
+        with self._translate_errors(f"read ({name})"):
+            response = obstore.get(self._store, name)
+            check_file_size(response.meta["size"], f"{self._url}/{name}")
+            return bytes(response.bytes())
 
     def add(self, files: Mapping[str, bytes]) -> int:
         """Upload the files that the S3 bucket lacks, and return how many were uploaded."""
@@ -70,7 +70,7 @@ class BucketStore:
 
         if name in self._added and self._exists(name):  # avoid uploading the file twice
             return False
-        with self._told(f"written ({name})"):
+        with self._translate_errors(f"written ({name})"):
             try:
                 obstore.put(self._store, name, data, mode="create", use_multipart=False)
             except AlreadyExistsError:
@@ -81,7 +81,7 @@ class BucketStore:
     def _exists(self, name: str) -> bool:
         """Return whether a file exists in the S3 bucket. Any error counts as false."""
         try:
-            with self._told("asked"):
+            with self._translate_errors("queried"):
                 self._store.head(name)
         except HistoryProblem:
             return False
@@ -90,11 +90,11 @@ class BucketStore:
     def remove(self, name: str) -> None:
         import obstore  # noqa: PLC0415  # optional dependency
 
-        with self._told(f"removed ({name})"):
+        with self._translate_errors(f"removed ({name})"):
             obstore.delete(self._store, name)
 
     @contextlib.contextmanager
-    def _told(self, action: str) -> Iterator[None]:
+    def _translate_errors(self, action: str) -> Iterator[None]:
         """Convert obstore errors into HistoryProblem, or HistoryAway if they are transient.
 
         ``action`` completes the message "cannot be …".

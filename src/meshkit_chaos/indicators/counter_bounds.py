@@ -59,7 +59,7 @@ class ReadTiming(NamedTuple):
 
 
 def recent_increases(
-    amount: float, earlier: ReadTiming, later: ReadTiming, before: tuple[Increase, ...], *, every: int
+    amount: float, earlier: ReadTiming, later: ReadTiming, previous: tuple[Increase, ...], *, every: int
 ) -> tuple[Increase, ...]:
     """Return a counter's recent increases, newest first, starting with ``amount`` between two scrapes.
 
@@ -69,7 +69,7 @@ def recent_increases(
     slower = later.took - earlier.took
     shortest = max(0, later.earliest - earlier.latest + min(0, slower)) / every
     longest = (later.latest - earlier.earliest + max(0, slower)) / every
-    return (Increase(amount, shortest, longest), *(before if shortest < 1 - _JITTER else ()))[:_MAX_STEPS]
+    return (Increase(amount, shortest, longest), *(previous if shortest < 1 - _JITTER else ()))[:_MAX_STEPS]
 
 
 def bound_per_interval(recent: tuple[Increase, ...]) -> IntervalBounds:

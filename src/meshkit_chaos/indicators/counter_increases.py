@@ -141,9 +141,9 @@ class CounterTracker:
                 self._last[labels] = replace(last, value=value, since=since)
                 continue
             read = _read_timing(a_round, sampled, durations.get(label(labels, "member")))
-            followed = self._is_continuous(labels, later, facts)
-            step = self._compute_step(labels, later, facts, read, continuous=followed)
-            unbroken_since = last.unbroken_since if last is not None and followed and value >= last.value else a_round.end
+            continuous = self._is_continuous(labels, later, facts)
+            step = self._compute_step(labels, later, facts, read, continuous=continuous)
+            unbroken_since = last.unbroken_since if last is not None and continuous and value >= last.value else a_round.end
             self._last[labels] = _SeriesState(value, sampled, read, since, unbroken_since, step)
         earlier, self._earlier, self._since = self._earlier, later, since
         steps = [step for labels in later.values if (step := self._last[labels].step) is not None]
@@ -262,12 +262,12 @@ def _build_span(earlier: _RoundCounters, later: _RoundCounters, steps: list[_Ste
     start, end = earlier.round.start, later.round.end
     if reason := later.reason or earlier.reason:
         return CounterSpan(tick=later.round.tick, start=start, end=end, increase=None, reason=reason)
-    increase, doubts = sum((step.rise for step in steps), 0.0), [step.doubt for step in steps]
-    lack = later.lack or earlier.lack
-    doubts += [
-        lack or _describe_vanished_counter(labels, later.held) for labels in earlier.values.keys() - later.values.keys()
-    ] or [lack]
-    doubt = "; ".join(sorted(set(filter(None, doubts))))
+    increase, uncertainties = sum((step.rise for step in steps), 0.0), [step.doubt for step in steps]
+    missing = later.lack or earlier.lack
+    uncertainties += [
+        missing or _describe_vanished_counter(labels, later.held) for labels in earlier.values.keys() - later.values.keys()
+    ] or [missing]
+    uncertainty = "; ".join(sorted(set(filter(None, uncertainties))))
     rises = [step for step in steps if step.rise]
     bounds = [bound_per_interval(step.recent) for step in steps]
     return CounterSpan(
@@ -275,7 +275,7 @@ def _build_span(earlier: _RoundCounters, later: _RoundCounters, steps: list[_Ste
         start=start,
         end=end,
         increase=increase,
-        doubt=doubt,
+        doubt=uncertainty,
         rose=tuple(sorted({span for step in rises for span in step.when})),
         per_interval=IntervalBounds(*(sum(one[bound] for one in bounds) for bound in range(3))),
     )

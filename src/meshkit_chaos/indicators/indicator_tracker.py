@@ -220,18 +220,18 @@ class _RoundEvaluator:
         if (incomplete or missing) and not may_fire:
             return unknown_point(a_round, incomplete or missing)
         assess = partial(self._assess, storage=storage, tick=a_round.tick, facts=facts)
-        found = assess(self._assessor)
-        if (incomplete or missing) and found.state != "bad":
+        assessment = assess(self._assessor)
+        if (incomplete or missing) and assessment.state != "bad":
             return unknown_point(a_round, incomplete or missing)
         if (
             self._gaps
-            and found.state != "unknown"
-            and (gap := self._gaps.find_doubt(found, storage, a_round.tick, facts, assess))
+            and assessment.state != "unknown"
+            and (gap := self._gaps.find_doubt(assessment, storage, a_round.tick, facts, assess))
         ):
             return unknown_point(a_round, gap)
-        if self._durations is not None and (doubt := self._durations.find_doubt(storage, a_round.tick, found.state)):
-            return unknown_point(a_round, doubt)
-        return _make_point(a_round, found)
+        if self._durations is not None and (uncertainty := self._durations.find_doubt(storage, a_round.tick, assessment.state)):
+            return unknown_point(a_round, uncertainty)
+        return _make_point(a_round, assessment)
 
     def _can_trust_firing(self, a_round: Round) -> bool:
         """Return whether a firing alert can be believed although the scrape round is incomplete.

@@ -92,17 +92,17 @@ class _SourceGaps:
         return self.gaps[bisect_right(self.gaps, time_ns, key=lambda gap: gap.end) :]
 
 
-def find_lookbacks(node: Node, outer: int = 0) -> Iterator[tuple[Selector, int]]:
+def find_lookbacks(node: Node, enclosing_ns: int = 0) -> Iterator[tuple[Selector, int]]:
     """Yield each selector in a PromQL expression that reads past samples, with how far back it reads in ns.
 
     ``enclosing_ns`` is how far back the subqueries around ``node`` already reach.
     """
     if isinstance(node, Selector | Subquery):
-        outer += (node.range_ns or 0) + max(node.offset_ns, 0)
-    if isinstance(node, Selector) and outer:
-        yield node, outer
+        enclosing_ns += (node.range_ns or 0) + max(node.offset_ns, 0)
+    if isinstance(node, Selector) and enclosing_ns:
+        yield node, enclosing_ns
     for child in children(node):
-        yield from find_lookbacks(child, outer)
+        yield from find_lookbacks(child, enclosing_ns)
 
 
 class RangeGaps:

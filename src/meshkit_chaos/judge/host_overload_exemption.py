@@ -45,18 +45,18 @@ def excuse_shortages(record: Record, scenario: Scenario, result: Finding, rejudg
     if not periods and not unreachable:
         return result
     limits = [one.within.ns for one in scenario.objectives if one.within is not None and one.indicator == result.indicator]
-    granted = max(limits, default=_DEFAULT_RECOVERY_NS)
+    recovery_ns = max(limits, default=_DEFAULT_RECOVERY_NS)
     excused = unreachable + tuple(
-        ExcusedPeriod(start=one.start - _SHORTAGE_LEAD_NS, end=one.end + granted, reason=_describe_shortage(one))
+        ExcusedPeriod(start=one.start - _SHORTAGE_LEAD_NS, end=one.end + recovery_ns, reason=_describe_shortage(one))
         for one in periods
     )
-    other = rejudge(replace(record, excused=excused))
-    if other.verdict == "fail":
+    rejudged = rejudge(replace(record, excused=excused))
+    if rejudged.verdict == "fail":
         return result
     reasons = format_list(dict.fromkeys(one.reason for one in excused))
     sentence = f"{result.sentence}; {EXCUSED}: {reasons}"
-    hint = "; ".join(filter(None, [other.hint, _HINT if periods else ""]))
-    return structs.replace(other, verdict="inconclusive", sentence=sentence, hint=hint)
+    hint = "; ".join(filter(None, [rejudged.hint, _HINT if periods else ""]))
+    return structs.replace(rejudged, verdict="inconclusive", sentence=sentence, hint=hint)
 
 
 def judge_machine_resources(record: Record, findings: Iterable[Finding]) -> Iterator[Finding]:
@@ -74,14 +74,14 @@ def judge_machine_resources(record: Record, findings: Iterable[Finding]) -> Iter
         return
     if not rounds:
         return
-    if not periods and (crowded := describe_member_overload(record)):
-        yield _machine_finding("pass", f"{crowded}; this does not change any verdict", hint=_HINT)
+    if not periods and (overload := describe_member_overload(record)):
+        yield _machine_finding("pass", f"{overload}; this does not change any verdict", hint=_HINT)
         return
     if not periods:
-        silent = format_list(f"{what} ({why})" for what, why in rounds[-1].failed.items())
+        unreported = format_list(f"{what} ({why})" for what, why in rounds[-1].failed.items())
         sentence = "the machine had enough CPU, memory and disk"
         yield _machine_finding(
-            "pass", sentence + (f", as far as could be measured; it does not report {silent}" if silent else "")
+            "pass", sentence + (f", as far as could be measured; it does not report {unreported}" if unreported else "")
         )
         return
     summary = format_list(_summarize_shortages(record, resource) for resource in dict.fromkeys(one.resource for one in periods))

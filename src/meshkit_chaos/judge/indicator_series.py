@@ -35,12 +35,12 @@ def series_of(record: Record, indicator: Indicator) -> tuple[IndicatorPoint, ...
 
 def _compute_series(record: Record, indicator: Indicator) -> tuple[IndicatorPoint, ...]:
     """Evaluate an indicator for every recorded round of its source."""
-    follower = IndicatorTracker(indicator, _collect_probes(record, indicator))
-    rounds = record.samples.rounds_of(follower.source)
+    tracker = IndicatorTracker(indicator, _collect_probes(record, indicator))
+    rounds = record.samples.rounds_of(tracker.source)
     if reason := _describe_unrecorded(record, indicator):
-        return tuple(unknown_point(a_round, reason) for a_round in rounds)
+        return tuple(unknown_point(round_, reason) for round_ in rounds)
     facts = JournalFacts(record.entries)
-    points = (follower.at(record.samples, a_round, facts) for a_round in rounds)
+    points = (tracker.at(record.samples, round_, facts) for round_ in rounds)
     return tuple(_mask_if_excused(record, point) for point in points if point is not None)
 
 

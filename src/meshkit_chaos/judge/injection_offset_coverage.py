@@ -34,7 +34,7 @@ def summarize_injections(runs: Sequence[Verdict]) -> Strikes | None:
         return None
     objective, limit = _tightest_objective(decided)
     several = len({name for run in decided for name in _measurements(run)}) > 1
-    drawn = [
+    unbiased = [
         _injection_result(run, objective) for run in decided if not run.aimed
     ]  # offsets chosen from other results are biased
     coverage = build_coverage(
@@ -43,7 +43,7 @@ def summarize_injections(runs: Sequence[Verdict]) -> Strikes | None:
         objective=objective,
         limit=limit,
         dependent=depends_on_offset(
-            [(one.moment, _longest_recovery_time(one)) for one in drawn if one.lo is not None], window=window
+            [(one.moment, _longest_recovery_time(one)) for one in unbiased if one.lo is not None], window=window
         ),
     )
     inconclusive = [run for run in runs if run.spread == window and run.moment is not None and run.verdict == "inconclusive"]
@@ -61,13 +61,13 @@ def build_coverage(
     ``window`` is its length, and ``limit`` the recovery time limit of ``objective``, both in ns. ``dependent`` is whether the
     recovery time is known to depend on when in the window the fault is injected.
     """
-    ordered = tuple(sorted(injections, key=lambda strike: strike.moment))
+    ordered = tuple(sorted(injections, key=lambda injection: injection.moment))
     coverage = Strikes(
         window=window,
         strikes=ordered,
         objective=objective,
         limit=limit,
-        missed=longest_gap([strike.moment for strike in ordered], window=window),
+        missed=longest_gap([injection.moment for injection in ordered], window=window),
         depends=dependent,
         sentence="",
     )
@@ -143,14 +143,14 @@ def _describe_coverage(coverage: Strikes, *, prefix: str, undecided: Sequence[St
 
 def format_recovery_times(injections: Sequence[Strike]) -> str:
     """Format recovery times as ``3 s to 7.9 s, worst 7.7–7.9 s at offset 4.6 s``. Empty if no time was measured."""
-    known = [strike for strike in injections if strike.lo is not None]
+    known = [injection for injection in injections if injection.lo is not None]
     if not known:
         return ""
     worst = max(known, key=_longest_recovery_time)
     longest = format_measured_time(worst.lo or 0, worst.hi)
     if len(known) == 1:
         return longest
-    shortest = min(strike.lo or 0 for strike in known)
+    shortest = min(injection.lo or 0 for injection in known)
     return (
         f"{format_lower_bound(shortest)} to {format_upper_bound(_longest_recovery_time(worst))}, worst {longest} at offset "
         f"{format_duration(worst.moment)}"

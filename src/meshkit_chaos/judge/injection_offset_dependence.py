@@ -34,7 +34,7 @@ def depends_on_offset(injections: Sequence[tuple[int, int]], *, window: int) -> 
     """
     if len(injections) < MIN_INJECTIONS or len({time for _, time in injections}) == 1:
         return False
-    offsets = [moment for moment, _ in injections]
+    offsets = [offset for offset, _ in injections]
     ranks = _ranks([time for _, time in injections])
     orders = [itemgetter(order[-1], *order) for order in dict.fromkeys(_cycle_orders(offsets, window))]
     observed = min(_roughness(order(ranks)) for order in orders)

@@ -104,12 +104,18 @@ def _add_blame(result: Repetition, runs: Sequence[Verdict], controls: Sequence[V
     own_runs = [run for run in runs if run.scenario == result.scenario]
     blame = attribute_failures(own_runs, [run for run in controls if run.scenario == result.scenario])
     if not blame:
-        alone = next((found.sentence for run in own_runs for found in run.findings if found.id == FAULT_FREE_ID), "")
-        return structs.replace(result, sentence=f"{result.sentence}; {alone}") if alone and result.verdict == "pass" else result
-    counting = [
+        fault_free_sentence = next(
+            (found.sentence for run in own_runs for found in run.findings if found.id == FAULT_FREE_ID), ""
+        )
+        return (
+            structs.replace(result, sentence=f"{result.sentence}; {fault_free_sentence}")
+            if fault_free_sentence and result.verdict == "pass"
+            else result
+        )
+    sentences = [
         entry.sentence for entry in blame if result.verdict == "fail" and result.objectives.get(entry.objective) == "fail"
     ]
-    return structs.replace(result, blame=blame, sentence="; ".join((result.sentence, *counting[:1])))
+    return structs.replace(result, blame=blame, sentence="; ".join((result.sentence, *sentences[:1])))
 
 
 def _unannounced_results(runs: Sequence[Verdict], announced: set[str]) -> list[Repetition]:
@@ -119,14 +125,14 @@ def _unannounced_results(runs: Sequence[Verdict], announced: set[str]) -> list[R
     """
     out = []
     for scenario in dict.fromkeys(run.scenario for run in runs if run.scenario not in announced):
-        its_runs = [run for run in runs if run.scenario == scenario]
+        scenario_runs = [run for run in runs if run.scenario == scenario]
         out.append(
             Repetition(
                 scenario=scenario,
-                title=its_runs[0].title,
-                verdict="fail" if any(run.verdict == "fail" for run in its_runs) else "inconclusive",
+                title=scenario_runs[0].title,
+                verdict="fail" if any(run.verdict == "fail" for run in scenario_runs) else "inconclusive",
                 sentence="this run is not listed in the invocation's log",
-                runs=tuple(run.run for run in its_runs),
+                runs=tuple(run.run for run in scenario_runs),
             )
         )
     return out

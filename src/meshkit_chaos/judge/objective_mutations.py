@@ -134,8 +134,8 @@ def _mutation_period(record: Record, objective: Objective) -> _Period | None:
     if objective.type.measures == "share":
         spans = [span for span in phase_spans(record) if span.phase == objective.during]
         return _Period(spans[0].start, spans[-1].end) if spans else None
-    act = find_main_origin(record, objective)
-    return None if isinstance(act, str) else _Period(act.begun, last)
+    origin = find_main_origin(record, objective)
+    return None if isinstance(origin, str) else _Period(origin.begun, last)
 
 
 def _fault_start(record: Record, objective: Objective, period: _Period) -> int:
@@ -143,8 +143,8 @@ def _fault_start(record: Record, objective: Objective, period: _Period) -> int:
 
     For a ``stay`` objective, or if there was no injection, return the start of ``period``.
     """
-    act = find_main_origin(record, objective) if objective.type.measures == "recovery" else ""
-    return period.begin if isinstance(act, str) else act.since
+    origin = find_main_origin(record, objective) if objective.type.measures == "recovery" else ""
+    return period.begin if isinstance(origin, str) else origin.since
 
 
 def _late_recovery_period(record: Record, objective: Objective, indicator: Indicator, period: _Period) -> _Period | None:
@@ -152,10 +152,10 @@ def _late_recovery_period(record: Record, objective: Objective, indicator: Indic
 
     It is the part of ``period`` that ends a few samples after the objective's limit, or None if there is no limit.
     """
-    act = find_main_origin(record, objective) if objective.type.measures == "recovery" else ""
-    if isinstance(act, str) or objective.within is None:
+    origin = find_main_origin(record, objective) if objective.type.measures == "recovery" else ""
+    if isinstance(origin, str) or objective.within is None:
         return None
-    until = act.acknowledged + objective.within.ns + _LATE_ROUNDS * sampling_interval(record, indicator)
+    until = origin.acknowledged + objective.within.ns + _LATE_ROUNDS * sampling_interval(record, indicator)
     return _Period(period.begin, min(until, period.end))
 
 
@@ -165,16 +165,16 @@ def _make_bad(record: Record, indicator: Indicator, period: _Period) -> Record:
     Several distortions are tried, and the first that works is used. If none does, use the first one that leaves the indicator
     good: an objective that passes there can never fail.
     """
-    known = None
+    fallback = None
     changed = record
     for distortion in _candidate_distortions(record, indicator, period):
         changed = _distort_record(record, indicator, period, distortion)
         states = [point.state for point in series_of(changed, indicator) if period.begin <= point.start < period.end]
         if states and states[-1] == "bad" and states.count("good") <= _MAX_GOOD_SHARE * len(states):
             return changed
-        if known is None and states and states[-1] == "good":
-            known = changed
-    return known or changed
+        if fallback is None and states and states[-1] == "good":
+            fallback = changed
+    return fallback or changed
 
 
 def _candidate_distortions(record: Record, indicator: Indicator, period: _Period) -> Iterator[Distortion]:

@@ -55,10 +55,10 @@ def judge_objective(record: Record, objective: Objective, scenario: Scenario) ->
         return result
     if delayed := find_late_revert(record):
         reason = f"a stalled runner reverted {delayed} late, so the system had less time than planned before the next injection"
-    elif changed := find_delayed_period(record):
-        if result.verdict == "fail" and evaluate(replace(record, excused=(*record.excused, changed))).verdict == "fail":
+    elif delayed_period := find_delayed_period(record):
+        if result.verdict == "fail" and evaluate(replace(record, excused=(*record.excused, delayed_period))).verdict == "fail":
             return result  # it had failed before the stall
-        reason = f"{changed.reason}, so the run did not follow its plan"
+        reason = f"{delayed_period.reason}, so the run did not follow its plan"
     else:
         return result
     hint = "run it again on a less busy machine"

@@ -78,19 +78,21 @@ def _judge_origins(
 
     A string in ``origins`` explains why that injection or revert is missing.
     """
-    skipped = [act for act in origins if not isinstance(act, str) and _was_interrupted(record, objective, indicator, act)]
-    origins = tuple(act for act in origins if act not in skipped)
-    results = [_judge_origin(record, objective, indicator, origin=act, objectives=objectives) for act in origins]
+    skipped = [
+        origin for origin in origins if not isinstance(origin, str) and _was_interrupted(record, objective, indicator, origin)
+    ]
+    origins = tuple(origin for origin in origins if origin not in skipped)
+    results = [_judge_origin(record, objective, indicator, origin=origin, objectives=objectives) for origin in origins]
     if len(results) == 1 or all(one.measured is None for one in results):
         return _mention_skipped(results[0], skipped)
     optional = structs.replace(objective, disturbance="optional")  # the indicator saw another fault, so it works
     results = [
-        one if one.measured is not None else _judge_origin(record, optional, indicator, origin=act, objectives=objectives)
-        for one, act in zip(results, origins, strict=True)
+        one if one.measured is not None else _judge_origin(record, optional, indicator, origin=origin, objectives=objectives)
+        for one, origin in zip(results, origins, strict=True)
     ]
     verdict = worst_verdict(one.verdict for one in results)
     decisive = max((one for one in results if one.verdict == verdict), key=_worst_case_time)
-    names = format_list(act.name for act in origins if not isinstance(act, str))
+    names = format_list(origin.name for origin in origins if not isinstance(origin, str))
     return _mention_skipped(_add_hint(decisive, f"evaluated after each of {names}; the worst result counts"), skipped)
 
 
@@ -146,25 +148,25 @@ def _judge_origin(
     windowed = estimate_in_window(
         to_readings(points, indicator.band), build_recovery_query(record, objective, indicator, origin), later
     )
-    answer, question, instants = windowed.answer, windowed.question, windowed.readings
-    if isinstance(answer, NoOutageSeen):
-        return _no_outage_finding(record, objective, indicator, origin=origin, answer=answer, points=points)
-    if objective.type.starts_at == "injection" and answer.measurement.lo:
-        delay = revert_delay(record, origin.acknowledged, origin.acknowledged + answer.measurement.lo)
-        answer = replace(answer, measurement=structs.replace(answer.measurement, lo=answer.measurement.lo - delay))
-    relapsed = question.cut_short and any(point.state == "bad" and point.end > question.ended for point in points)
-    result = _measured_finding(objective, origin, answer, query=question, points=points, relapsed=relapsed)
+    estimate, window_query, readings = windowed.estimate, windowed.query, windowed.readings
+    if isinstance(estimate, NoOutageSeen):
+        return _no_outage_finding(record, objective, indicator, origin=origin, estimate=estimate, points=points)
+    if objective.type.starts_at == "injection" and estimate.measurement.lo:
+        delay = revert_delay(record, origin.acknowledged, origin.acknowledged + estimate.measurement.lo)
+        estimate = replace(estimate, measurement=structs.replace(estimate.measurement, lo=estimate.measurement.lo - delay))
+    relapsed = window_query.cut_short and any(point.state == "bad" and point.end > window_query.ended for point in points)
+    result = _measured_finding(objective, origin, estimate, query=window_query, points=points, relapsed=relapsed)
     if result.verdict == "inconclusive" and windowed.ambiguous:
         result = structs.replace(
             result, sentence=f"{result.sentence}; part of that time may be due to a later injection or revert"
         )
     if result.verdict == "fail":
-        since, until = answer.measurement.window
+        since, until = estimate.measurement.window
         values = describe_bad_values((point for point in points if point.start >= since and point.end <= until), indicator)
         result = structs.replace(result, hint="; ".join(filter(None, [values, result.hint])))
     if objective.type.starts_at == "injection" and indicator.kind == "state" and result.verdict != "fail":
         result = structs.replace(
-            result, sentence=result.sentence + _describe_recovery_by_revert(record, origin, answer.measurement, instants)
+            result, sentence=result.sentence + _describe_recovery_by_revert(record, origin, estimate.measurement, readings)
         )
     if result.verdict == "pass" and origin.ready:
         result = _account_for_readiness(
@@ -174,10 +176,10 @@ def _judge_origin(
             to_readings(points, indicator.band),
             later,
         )
-    if result.verdict == "pass" or objective.flaps == "allowed" or not answer.measurement.flaps:
+    if result.verdict == "pass" or objective.flaps == "allowed" or not estimate.measurement.flaps:
         return result
-    first = estimate_recovery(instants, replace(question, flaps_allowed=True))
-    return structs.replace(result, sentence=result.sentence + _describe_first_recovery(first, answer.measurement))
+    first = estimate_recovery(readings, replace(window_query, flaps_allowed=True))
+    return structs.replace(result, sentence=result.sentence + _describe_first_recovery(first, estimate.measurement))
 
 
 def _account_for_readiness(
@@ -192,7 +194,7 @@ def _account_for_readiness(
     starting = origin.ready - origin.acknowledged
     if query.flaps_allowed and starting > query.every:
         onset = max(query.onset_within, starting + 2 * query.every)
-        answer = estimate_in_window(readings, replace(query, onset_within=onset), later).answer
+        answer = estimate_in_window(readings, replace(query, onset_within=onset), later).estimate
         if not isinstance(answer, NoOutageSeen) and compare_with_limit(answer.measurement) != "pass":
             sentence = (
                 f"it is not known whether {passed.indicator} recovered in time: it was good while the member was starting, "
@@ -236,25 +238,27 @@ def _no_outage_finding(
     indicator: Indicator,
     *,
     origin: Origin,
-    answer: NoOutageSeen,
+    estimate: NoOutageSeen,
     points: tuple[IndicatorPoint, ...],
 ) -> Finding:
     """Build the inconclusive finding for a recovery objective whose indicator never turned bad after the fault.
 
     ``origin`` is the injection or revert that the recovery time would have been measured from.
     """
-    if not answer.instants:
+    if not estimate.instants:
         sentence = f"{indicator.name} has no samples after {origin.name}"
     else:
-        rounds = format_count(answer.instants, "sample")
-        unknown = f", {answer.unknown} of them unknown" if answer.unknown else ""
-        sentence = f"{indicator.name} did not see the fault: none of {rounds} after {origin.name} was bad{unknown}"
-    reasons = describe_unknown_reasons(points, answer.window)
-    near = missing_metrics_hint(record, indicator.query)
-    hint = "; ".join(filter(None, [reasons and f"unknown because {reasons}", near and f"query {indicator.query!r}: {near}"]))
+        sample_count = format_count(estimate.instants, "sample")
+        unknown = f", {estimate.unknown} of them unknown" if estimate.unknown else ""
+        sentence = f"{indicator.name} did not see the fault: none of {sample_count} after {origin.name} was bad{unknown}"
+    reasons = describe_unknown_reasons(points, estimate.window)
+    metrics_hint = missing_metrics_hint(record, indicator.query)
+    hint = "; ".join(
+        filter(None, [reasons and f"unknown because {reasons}", metrics_hint and f"query {indicator.query!r}: {metrics_hint}"])
+    )
     if not hint:
         hint = (
-            f"an outage shorter than {format_duration(answer.resolution)} cannot be detected; sample more often, or set "
+            f"an outage shorter than {format_duration(estimate.resolution)} cannot be detected; sample more often, or set "
             "`disturbance: "
             "optional` if the fault need not cause an outage"
         )
@@ -264,7 +268,7 @@ def _no_outage_finding(
 def _measured_finding(
     objective: Objective,
     origin: Origin,
-    answer: MeasuredInterval,
+    estimate: MeasuredInterval,
     *,
     query: RecoveryQuery,
     points: tuple[IndicatorPoint, ...],
@@ -274,13 +278,13 @@ def _measured_finding(
 
     ``relapsed`` is true if the indicator turned bad again after the measurement had ended at a later injection or revert.
     """
-    measurement = answer.measurement
+    measurement = estimate.measurement
     verdict = compare_with_limit(measurement)
-    sentence = _describe_recovery(objective, origin, answer, verdict)
+    sentence = _describe_recovery(objective, origin, estimate, verdict)
     notes = [_describe_flaps(measurement, objective)] if measurement.flaps else []
     if relapsed:
         notes.append("a later outage is attributed to a later injection or revert")
-    hints = ["; ".join(notes)] if verdict != "inconclusive" else [_explain_inconclusive(answer, query, points), *notes]
+    hints = ["; ".join(notes)] if verdict != "inconclusive" else [_explain_inconclusive(estimate, query, points), *notes]
     return objective_finding(
         objective, verdict, sentence, hint="; ".join(filter(None, hints)), evidence=origin.seqs, measured=measurement
     )
@@ -298,15 +302,15 @@ def compare_with_limit(measurement: Measurement) -> VerdictName:
     return "inconclusive"
 
 
-def _describe_recovery(objective: Objective, origin: Origin, answer: MeasuredInterval, verdict: VerdictName) -> str:
+def _describe_recovery(objective: Objective, origin: Origin, estimate: MeasuredInterval, verdict: VerdictName) -> str:
     """Return the sentence that reports a recovery time, measured from an injection or revert, and its limit."""
-    measurement = answer.measurement
+    measurement = estimate.measurement
     name, limit = objective.indicator, f"limit {format_duration(measurement.limit)}"
     if measurement.hi is None:
-        return _describe_unbounded_recovery(name, origin, answer, limit)
+        return _describe_unbounded_recovery(name, origin, estimate, limit)
     if measurement.hi == 0:
         return f"{name} recovered before {origin.name} ({limit})"
-    if not answer.seen and not measurement.lo:
+    if not estimate.seen and not measurement.lo:
         longest = format_upper_bound(measurement.hi)
         return f"{name} stayed good after {origin.name}: there was no outage longer than {longest} ({limit})"
     if verdict == "fail":
@@ -317,33 +321,37 @@ def _describe_recovery(objective: Objective, origin: Origin, answer: MeasuredInt
     return f"{name} recovered {format_interval(measurement.lo, measurement.hi)} after {origin.name} ({limit})"
 
 
-def _describe_unbounded_recovery(name: str, origin: Origin, answer: MeasuredInterval, limit: str) -> str:
+def _describe_unbounded_recovery(indicator_name: str, origin: Origin, estimate: MeasuredInterval, limit: str) -> str:
     """Return the sentence that reports a recovery time without an upper bound, and why it has none."""
-    measurement = answer.measurement
-    more = f"more than {format_lower_bound(measurement.lo)}"
-    match answer.censored:
+    measurement = estimate.measurement
+    lower_bound = f"more than {format_lower_bound(measurement.lo)}"
+    match estimate.censored:
         case "bad":
             return (
-                f"{name} had not recovered {format_lower_bound(measurement.lo)} after {origin.name}, when observation ended "
-                f"({limit})"
+                f"{indicator_name} had not recovered {format_lower_bound(measurement.lo)} after {origin.name}, when "
+                f"observation ended ({limit})"
             )
         case "unsettled" if not measurement.lo:
-            return f"observation ended before {name} had stayed good for the settle time after {origin.name} ({limit})"
+            return (
+                f"observation ended before {indicator_name} had stayed good for the settle time after {origin.name} ({limit})"
+            )
         case "unsettled":
             return (
-                f"{name} took {more} to recover after {origin.name}; it was good when observation ended, but had not stayed "
-                "good "
-                f"for the settle time ({limit})"
+                f"{indicator_name} took {lower_bound} to recover after {origin.name}; it was good when observation ended, "
+                f"but had not stayed good for the settle time ({limit})"
             )
         case "unknown":
             return (
-                f"{name} took {more} to recover after {origin.name}; the exact time is unknown, because later samples are "
-                f"unusable ({limit})"
+                f"{indicator_name} took {lower_bound} to recover after {origin.name}; the exact time is unknown, "
+                f"because later samples are unusable ({limit})"
             )
         case "" | "short":
-            return f"{name} was not observed for long enough after {origin.name}: it took {more} to recover ({limit})"
+            return (
+                f"{indicator_name} was not observed for long enough after {origin.name}: "
+                f"it took {lower_bound} to recover ({limit})"
+            )
         case _:
-            assert_never(answer.censored)
+            assert_never(estimate.censored)
 
 
 def _describe_recovery_by_revert(record: Record, origin: Origin, measurement: Measurement, readings: Sequence[Reading]) -> str:
@@ -382,20 +390,20 @@ def _describe_flaps(measurement: Measurement, objective: Objective) -> str:
     return f"it went bad again {format_count(measurement.flaps, 'time')} after recovering{accepted}"
 
 
-def _explain_inconclusive(answer: MeasuredInterval, query: RecoveryQuery, points: tuple[IndicatorPoint, ...]) -> str:
+def _explain_inconclusive(estimate: MeasuredInterval, query: RecoveryQuery, points: tuple[IndicatorPoint, ...]) -> str:
     """Return a hint on why a recovery time is inconclusive, and what would decide it."""
-    measurement = answer.measurement
-    if answer.late_onset:
+    measurement = estimate.measurement
+    if estimate.late_onset:
         return (
             "the first outage came after the indicator had been good for the settle time, and `flaps: allowed` does not "
             "count such an outage; if the fault can take that long to have an effect, set `onset_within`"
         )
-    if measurement.hi is None and answer.censored == "short":
+    if measurement.hi is None and estimate.censored == "short":
         watched = query.origin[1] + query.watched - measurement.window[1]
         return f"observation ended {format_duration(max(0, watched))} too early for a verdict"
-    if answer.unknown:
+    if estimate.unknown:
         reasons = describe_unknown_reasons(points, measurement.window) or "samples are missing"
-        return f"{format_count(answer.unknown, 'sample')} unknown because {reasons}"
+        return f"{format_count(estimate.unknown, 'sample')} unknown because {reasons}"
     if measurement.hi is None:
         return (
             "observation ended before a recovery was seen; if the run was interrupted, run it again, or else observe for longer"

@@ -202,12 +202,12 @@ def find_later_actions(record: Record, origin: Origin, objective: Objective, obj
 
     ``origin`` is the injection or revert at which that measurement starts.
     """
-    judges = [
+    timed_objectives = [
         one
         for one in objectives
         if one.indicator == objective.indicator and one.type.measures == "recovery" and not one.informational
     ]
-    origins = (found for one in (objective, *judges) for found in find_origins(record, one, objectives))
+    origins = (found for one in (objective, *timed_objectives) for found in find_origins(record, one, objectives))
     judged = {one.node for one in origins if not isinstance(one, str)}
     later = [window for window in find_injections(record) if window.intended >= origin.begun and window.node != origin.node]
     undos = [window.revert_intended for window in find_injections(record) if not window.restarts]  # a restart has no revert

@@ -114,14 +114,14 @@ def estimate_recovery(readings: Sequence[Reading], query: RecoveryQuery) -> Meas
         return NoOutageSeen(
             instants=len(window), unknown=unknown, resolution=_longest_span(window), window=_window_bounds(window, query.since)
         )
-    bracket = _bound_first_recovery(window, query) if query.flaps_allowed else _bound_last_recovery(window, query)
+    bounds = _bound_first_recovery(window, query) if query.flaps_allowed else _bound_last_recovery(window, query)
     return MeasuredInterval(
-        measurement=_build_measurement(window, query, bracket),
-        censored=bracket.censored,
+        measurement=_build_measurement(window, query, bounds),
+        censored=bounds.censored,
         seen=seen,
         instants=len(window),
         unknown=unknown,
-        late_onset=bracket.late_onset,
+        late_onset=bounds.late_onset,
     )
 
 

@@ -47,8 +47,8 @@ class WindowedEstimate:
     earlier end too.
     """
 
-    answer: MeasuredInterval | NoOutageSeen
-    question: RecoveryQuery
+    estimate: MeasuredInterval | NoOutageSeen
+    query: RecoveryQuery
     readings: Sequence[Reading]
     ambiguous: bool = False
 
@@ -67,12 +67,14 @@ def estimate_in_window(readings: Sequence[Reading], query: RecoveryQuery, later:
     if later.repetition is not None:  # an outage from the next repetition never fails this one
         shortest = min(later.repetition, shortest or later.repetition)
     result = _estimate_until(readings, query, longest)
-    if shortest == longest or isinstance(result.answer, NoOutageSeen):
+    if shortest == longest or isinstance(result.estimate, NoOutageSeen):
         return result
-    least = _estimate_until(readings, query, shortest).answer
-    lo = min(result.answer.measurement.lo, 0 if isinstance(least, NoOutageSeen) else least.measurement.lo)
-    answer = replace(result.answer, measurement=structs.replace(result.answer.measurement, lo=lo))
-    return replace(result, answer=answer, ambiguous=True)
+    shortest_estimate = _estimate_until(readings, query, shortest).estimate
+    lo = min(
+        result.estimate.measurement.lo, 0 if isinstance(shortest_estimate, NoOutageSeen) else shortest_estimate.measurement.lo
+    )
+    estimate = replace(result.estimate, measurement=structs.replace(result.estimate.measurement, lo=lo))
+    return replace(result, estimate=estimate, ambiguous=True)
 
 
 def is_interrupted(readings: Sequence[Reading], query: RecoveryQuery, repeated_at: int) -> bool:
@@ -140,4 +142,4 @@ def _estimate_until(readings: Sequence[Reading], query: RecoveryQuery, end: int 
     """Estimate the recovery time from the readings before ``end``, or from all readings if it is None."""
     if end is not None:
         readings, query = _readings_before(readings, end), replace(query, ended=end, cut_short=True)
-    return WindowedEstimate(answer=estimate_recovery(readings, query), question=query, readings=readings)
+    return WindowedEstimate(estimate=estimate_recovery(readings, query), query=query, readings=readings)

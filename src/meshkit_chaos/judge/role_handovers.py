@@ -38,10 +38,10 @@ def excuse_handovers(record: Record, indicator: Indicator, result: Finding, reju
     handovers = tuple(_find_handovers(record, indicator)) if result.verdict == "fail" else ()
     if not handovers:
         return result
-    other = rejudge(replace(record, excused=(*record.excused, *handovers)))
-    if other.verdict == "fail":
+    rejudged = rejudge(replace(record, excused=(*record.excused, *handovers)))
+    if rejudged.verdict == "fail":
         return result
-    return structs.replace(other, verdict="inconclusive", sentence=f"{result.sentence}; but {_REASON}", hint=_HINT)
+    return structs.replace(rejudged, verdict="inconclusive", sentence=f"{result.sentence}; but {_REASON}", hint=_HINT)
 
 
 def _find_handovers(record: Record, indicator: Indicator) -> Iterator[ExcusedPeriod]:
@@ -57,8 +57,8 @@ def _find_handovers(record: Record, indicator: Indicator) -> Iterator[ExcusedPer
     if not combines_members(query):
         return
     evaluator = Evaluator(query, facts.settings(SCRAPE), PrometheusView(query, facts.scrape_config))
-    runs = [list(run) for _, run in groupby(series_of(record, indicator), key=lambda point: point.state)]
-    for before, bad, after in zip(runs, runs[1:], runs[2:], strict=False):
+    streaks = [list(run) for _, run in groupby(series_of(record, indicator), key=lambda point: point.state)]
+    for before, bad, after in zip(streaks, streaks[1:], streaks[2:], strict=False):
         span, around = bad[-1].tick - bad[0].tick, (before[-1].tick, after[0].tick)
         if bad[0].state == "bad" and span < every and before[0].state == after[0].state == "good":
             members = _find_changed_members(record, evaluator, *around)

@@ -148,9 +148,9 @@ def _judge_steady_indicator(record: Record, scenario: Scenario, indicator: Indic
 
 def _describe_no_steady_period(record: Record, scenario: Scenario) -> str:
     """Explain that no steady period of the required length occurred within the allowed time."""
-    steady, moment = scenario.steady_state, record.started.plan.moment if record.started else Duration(0)
-    wait = f" ({steady.lasting} plus the injection offset)" if moment.ns else ""
-    return f"no steady period of {steady.lasting + moment}{wait} occurred within {steady.within + moment}"
+    steady, offset = scenario.steady_state, record.started.plan.moment if record.started else Duration(0)
+    wait = f" ({steady.lasting} plus the injection offset)" if offset.ns else ""
+    return f"no steady period of {steady.lasting + offset}{wait} occurred within {steady.within + offset}"
 
 
 def _required_span(record: Record, scenario: Scenario, span: PhaseSpan) -> PhaseSpan:
@@ -209,8 +209,8 @@ def _describe_baseline_gap(
         return f"the baseline lasted {format_duration(span.end - span.start)} instead of {format_duration(wanted)}"
     # A round of a recording rule refers to an earlier scrape, which does not make it missing.
     inside = [one for one in series_of(record, indicator) if max(one.start, one.tick) >= required.start and one.end <= span.end]
-    near = tuple(drop_lost_points(inside))
-    missing = unsampled_time(to_readings(near, indicator.band), every=every, start=required.start, end=span.end)
+    points = tuple(drop_lost_points(inside))
+    missing = unsampled_time(to_readings(points, indicator.band), every=every, start=required.start, end=span.end)
     if missing and effective_kind(indicator) == "state":
         return f"samples are missing for {format_duration(missing)}"
     return ""
@@ -245,8 +245,8 @@ def _judge_fault_effect(record: Record, node: InjectNode, window: FaultWindow | 
         sentence = f"the fault {window.fault} ({node.id}) is unknown here, so the run cannot be evaluated"
         hint = "install its plug-in, or the version of meshkit-chaos that recorded the run"
         return assumption_finding(name, "inconclusive", sentence, evidence, hint=hint)
-    has_toll = CATALOGUE[window.fault].toll is not None  # its effect is determined at its end
-    if window.silences and not has_toll and (ended := _find_lost_effects(record, window)):
+    counts_impact = CATALOGUE[window.fault].toll is not None  # its effect is determined at its end
+    if window.silences and not counts_impact and (ended := _find_lost_effects(record, window)):
         detail = format_list(
             f"{event.member} after {format_duration(entry.t - window.injected)}: {event.detail}" for entry, event in ended
         )

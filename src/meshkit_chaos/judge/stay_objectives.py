@@ -124,14 +124,14 @@ def judge_stay(record: Record, objective: Objective, indicator: Indicator) -> Fi
         or (unstalled := find_phase_spans(record, objective.during, without_stalls=True)) == spans
     ):
         return result
-    other = judge_stay_over(unstalled, record, objective, indicator)
-    if other.verdict == result.verdict:
+    alternative = judge_stay_over(unstalled, record, objective, indicator)
+    if alternative.verdict == result.verdict:
         return result
     sentence = (
         f"it is not known whether {indicator.name} stayed good during {objective.during}: that depends on exactly when an "
         "injection or revert took effect, which the runner could not measure precisely enough"
     )
-    return structs.replace(other, verdict="inconclusive", sentence=sentence, hint="run it again on a less busy machine")
+    return structs.replace(alternative, verdict="inconclusive", sentence=sentence, hint="run it again on a less busy machine")
 
 
 def _may_fit_the_planned_phase(record: Record, objective: Objective, share: Share) -> bool:
@@ -164,10 +164,12 @@ def judge_stay_over(spans: Sequence[PhaseSpan], record: Record, objective: Objec
     every = sampling_interval(record, indicator)
     tolerance = Tolerance(given=_tolerated_ns(objective, indicator.kind), every=every)
     kind = effective_kind(indicator)
-    cells = _pad_with_unknown(tuple(build_sample_spans(points, every, kind)), spans, every)
-    outages = _find_counter_outages(points, cells, spans, every) if kind == "event" else _find_state_outages(cells)
+    sample_spans = _pad_with_unknown(tuple(build_sample_spans(points, every, kind)), spans, every)
+    outages = (
+        _find_counter_outages(points, sample_spans, spans, every) if kind == "event" else _find_state_outages(sample_spans)
+    )
     share = _compute_share(
-        cells, outages, spans, tolerance=tolerance, allowed=objective.allowed.value, action_times=_action_times(record)
+        sample_spans, outages, spans, tolerance=tolerance, allowed=objective.allowed.value, action_times=_action_times(record)
     )
     good = any(_belongs_to_phase(point, span, kind) for point in points if point.state == "good" for span in spans)
     within = [point for point in points if any(point.end >= span.start and point.start <= span.end for span in spans)]
@@ -268,15 +270,17 @@ def build_sample_spans(points: Sequence[IndicatorPoint], every: int, kind: Indic
 
 def bad_share(points: Sequence[IndicatorPoint], span: PhaseSpan, *, every: int, kind: IndicatorKind) -> float:
     """Return the fraction of a phase in which an indicator was bad, with each sample lasting until the next."""
-    bad = sum(_overlap(cell.start, cell.end, span) for cell in build_sample_spans(points, every, kind) if cell.state == "bad")
+    bad = sum(
+        _overlap(sample.start, sample.end, span) for sample in build_sample_spans(points, every, kind) if sample.state == "bad"
+    )
     return bad / (span.end - span.start) if span.end > span.start else 0.0
 
 
 def _find_state_outages(samples: Sequence[SampleSpan]) -> _Outages:
     """Group an indicator's sample periods into outages, both the certain (bad) and the possible (bad or unknown) ones."""
     return _Outages(
-        bad=tuple(_group_outages(samples, lambda cell: cell.state == "bad")),
-        doubtful=tuple(_group_outages(samples, lambda cell: cell.state != "good")),
+        bad=tuple(_group_outages(samples, lambda sample: sample.state == "bad")),
+        doubtful=tuple(_group_outages(samples, lambda sample: sample.state != "good")),
     )
 
 
@@ -289,7 +293,7 @@ def _find_counter_outages(
     phase ``spans`` is certain.
     """
     possible = [when for point in points if point.state != "good" for when in point.rose or ((point.start, point.end),)]
-    possible += [(cell.start, cell.end) for cell in samples if cell.state == "unknown"]
+    possible += [(sample.start, sample.end) for sample in samples if sample.state == "unknown"]
     union = _merge_intervals(possible)
     ongoing = union[-1:] if samples[-1].state != "good" else []
     doubtful = tuple(_Outage(*when, (0, 0), when, unknown=False, unfinished=when in ongoing) for when in union)
@@ -372,20 +376,22 @@ def _compute_share(
 
     def may_begin_in(outage: _Outage, span: PhaseSpan) -> bool:
         """Return whether an outage may have begun in a phase, and not with a later injection or revert."""
-        caused_later = action_times is None or any(outage.most[0] <= act <= outage.least[0] for act in action_times)
+        caused_later = action_times is None or any(
+            outage.most[0] <= action_time <= outage.least[0] for action_time in action_times
+        )
         return outage.start < span.end or not caused_later
 
-    seen = tuple(_group_outages(samples, lambda cell: cell.state == "bad"))
+    seen = tuple(_group_outages(samples, lambda sample: sample.state == "bad"))
     counted = [stretch for stretch in outages.bad if tolerance.is_certainly_exceeded(stretch)]
-    perhaps = [stretch for stretch in outages.doubtful if tolerance.is_possibly_exceeded(stretch)]
+    possible = [stretch for stretch in outages.doubtful if tolerance.is_possibly_exceeded(stretch)]
     return Share(
-        observed=sum(_total_overlap(cell.start, cell.end, spans) for cell in samples),
+        observed=sum(_total_overlap(sample.start, sample.end, spans) for sample in samples),
         bad=sum(_total_overlap(one.start, one.end, spans) for one in seen if tolerance.is_possibly_exceeded(one)),
-        unknown=sum(_total_overlap(cell.start, cell.end, spans) for cell in samples if cell.state == "unknown"),
+        unknown=sum(_total_overlap(sample.start, sample.end, spans) for sample in samples if sample.state == "unknown"),
         longest=max((_overlap(one.start, one.end, span) for one in seen for span in spans), default=0),
         allowed=allowed,
         least=sum(_total_overlap(*one.least, spans) for one in counted),
-        most=sum(_overlap(*one.most, span) for one in perhaps for span in spans if may_begin_in(one, span)),
+        most=sum(_overlap(*one.most, span) for one in possible for span in spans if may_begin_in(one, span)),
     )
 
 
@@ -441,7 +447,7 @@ def _build_outage(samples: Sequence[SampleSpan], before: SampleSpan | None, afte
         start=first.start,
         end=last.end,
         least=least,
-        unknown=any(cell.state == "unknown" for cell in samples),
+        unknown=any(sample.state == "unknown" for sample in samples),
         unfinished=after is None,
         most=(
             before.sampled[0] if before is not None and before.sampled else first.start,
@@ -514,8 +520,8 @@ def _build_stay_finding(
         hints.append("a counter shows only that it rose between two scrapes; scrape more often to narrow down the time")
     if tolerated[1] and objective.tolerate is None:
         hints.append("by default, an outage of two samples is tolerated; set `tolerate: 0s` to tolerate none")
-    if verdict == "inconclusive" and (near := missing_metrics_hint(record, indicator.query)):
-        hints.append(f"query {indicator.query!r}: {near}")
+    if verdict == "inconclusive" and (metrics_hint := missing_metrics_hint(record, indicator.query)):
+        hints.append(f"query {indicator.query!r}: {metrics_hint}")
     if verdict == "inconclusive" and points and not hints:
         hints.append(
             "the samples are too far apart to show whether the limit was met; unless the runner was stalled, sample more often"

@@ -40,10 +40,12 @@ def discount_connect_only_probes(
         return result
     failing = tuple(_fail_while_paused(one, probes, pauses) for one in record.samples.named(_SUCCESS))
     samples = dataclasses.replace(record.samples, series={**record.samples.series, _SUCCESS: failing})
-    doubted = dataclasses.replace(record, samples=samples)
-    same_states = [one.state for one in series_of(doubted, indicator)] == [one.state for one in series_of(record, indicator)]
+    pessimistic = dataclasses.replace(record, samples=samples)
+    same_states = [one.state for one in series_of(pessimistic, indicator)] == [
+        one.state for one in series_of(record, indicator)
+    ]
     # A time would be measured from the resumption of a member that the probe never saw fail, so it is no evidence either.
-    if same_states or (objective.type.measures == "share" and judge(doubted).verdict == result.verdict):
+    if same_states or (objective.type.measures == "share" and judge(pessimistic).verdict == result.verdict):
         return result
     members = format_list(dict.fromkeys(member for window in pauses for member in window.members))
     sentence = (

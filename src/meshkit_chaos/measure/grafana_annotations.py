@@ -28,7 +28,7 @@ Connect = Callable[[], AbstractAsyncContextManager[ServerSession]]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class _OpenMark:
+class _AnnotationStart:
     """A queued request to create the Grafana annotation that marks a fault's start. ``at`` is Unix time in ms."""
 
     node: str
@@ -38,7 +38,7 @@ class _OpenMark:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class _CloseMark:
+class _AnnotationEnd:
     """A queued request to set the end time of a fault's Grafana annotation. ``at`` is Unix time in ms."""
 
     node: str
@@ -52,7 +52,7 @@ class Annotator:
     def __init__(self, connect: Connect) -> None:
         self._connect = connect
         self._on_problem: Callable[[str], object] = lambda _: None
-        self._marks: asyncio.Queue[_OpenMark | _CloseMark | None] = asyncio.Queue()
+        self._updates: asyncio.Queue[_AnnotationStart | _AnnotationEnd | None] = asyncio.Queue()
         self._ids: dict[str, tuple[int, str]] = {}
         self._wall_offset: int | None = None
         self._tags: tuple[str, ...] = ()
@@ -66,20 +66,20 @@ class Annotator:
             scenario = event.plan.scenario
             self._tags = (TAG, f"run:{event.run}", f"scenario:{scenario.id}", f"environment:{event.environment_id}")
         elif self._wall_offset is not None:
-            mark = self._build_mark(event, (entry.t + self._wall_offset) // _NS_PER_MS)
-            if mark is not None:
-                self._marks.put_nowait(mark)
+            update = self._build_update(event, (entry.t + self._wall_offset) // _NS_PER_MS)
+            if update is not None:
+                self._updates.put_nowait(update)
 
-    def _build_mark(self, event: ev.AnyEvent | ev.Unknown, at_ms: int) -> _OpenMark | _CloseMark | None:
+    def _build_update(self, event: ev.AnyEvent | ev.Unknown, at_ms: int) -> _AnnotationStart | _AnnotationEnd | None:
         """Return the annotation update for a journal event, or None if the event neither starts nor ends a fault."""
         match event:
             case ev.FaultIntended():
                 text = f"{event.fault} on {', '.join(event.members)} ({event.node})"
-                return _OpenMark(node=event.node, at=at_ms, text=text, tags=(*self._tags, f"fault:{event.fault}"))
+                return _AnnotationStart(node=event.node, at=at_ms, text=text, tags=(*self._tags, f"fault:{event.fault}"))
             case ev.RevertDone():
-                return _CloseMark(node=event.node, at=at_ms)
+                return _AnnotationEnd(node=event.node, at=at_ms)
             case ev.FaultFailed():
-                return _CloseMark(node=event.node, at=at_ms, text="the injection failed")
+                return _AnnotationEnd(node=event.node, at=at_ms, text="the injection failed")
             case _:
                 return None
 
@@ -89,60 +89,62 @@ class Annotator:
 
     def stop(self) -> None:
         """Make ``run`` return once the queued annotations are written."""
-        self._marks.put_nowait(None)
+        self._updates.put_nowait(None)
 
     async def run(self) -> None:
         """Post the queued annotations in order, until stopped or cancelled."""
         try:
             async with self._connect() as session:
-                while (mark := await self._marks.get()) is not None:
-                    await self._write_with_retries(session, mark)
+                while (update := await self._updates.get()) is not None:
+                    await self._write_with_retries(session, update)
         except CannotRun as error:
             self._on_problem(f"no annotation is written: {error.message}")
 
-    async def _write_with_retries(self, session: ServerSession, mark: _OpenMark | _CloseMark) -> None:
+    async def _write_with_retries(self, session: ServerSession, update: _AnnotationStart | _AnnotationEnd) -> None:
         """Post one annotation update, retry temporary failures, and report the failure if it persists."""
         for attempt in range(_MAX_ATTEMPTS):
             failure = await (
-                self._create_annotation(session, mark) if isinstance(mark, _OpenMark) else self._close_annotation(session, mark)
+                self._create_annotation(session, update)
+                if isinstance(update, _AnnotationStart)
+                else self._close_annotation(session, update)
             )
             if failure is None:
                 return
             if failure.final or attempt + 1 == _MAX_ATTEMPTS:
-                self._report_failure(mark, failure.cause)
+                self._report_failure(update, failure.cause)
                 return
             wait = min(failure.wait.seconds if failure.wait else _RETRY_DELAY_S, _MAX_RETRY_DELAY_S)
             await asyncio.sleep(wait)
 
-    async def _create_annotation(self, session: ServerSession, mark: _OpenMark) -> RequestFailure | None:
+    async def _create_annotation(self, session: ServerSession, update: _AnnotationStart) -> RequestFailure | None:
         """Create an annotation in Grafana and remember its id. Return the failure, if any."""
-        document = {"time": mark.at, "tags": list(mark.tags), "text": mark.text}
-        answer = await session.request("POST", "/api/annotations", document=document)
-        if isinstance(answer, RequestFailure):
-            return answer
+        document = {"time": update.at, "tags": list(update.tags), "text": update.text}
+        response = await session.request("POST", "/api/annotations", document=document)
+        if isinstance(response, RequestFailure):
+            return response
         try:
-            self._ids[mark.node] = (int(json.loads(answer)["id"]), mark.text)
+            self._ids[update.node] = (int(json.loads(response)["id"]), update.text)
         except (ValueError, KeyError, TypeError):
             return RequestFailure(cause="the response contains no id", final=True)
         return None
 
-    async def _close_annotation(self, session: ServerSession, mark: _CloseMark) -> RequestFailure | None:
+    async def _close_annotation(self, session: ServerSession, update: _AnnotationEnd) -> RequestFailure | None:
         """Set the end time of a previously created annotation. Return the failure, if any."""
-        opened = self._ids.pop(mark.node, None)
+        opened = self._ids.pop(update.node, None)
         if opened is None:
             return None
         annotation_id, text = opened
-        document = {"timeEnd": mark.at, "text": f"{text}: {mark.text}" if mark.text else text}
-        answer = await session.request("PATCH", f"/api/annotations/{annotation_id}", document=document)
-        if isinstance(answer, RequestFailure):
-            self._ids[mark.node] = opened
-            return answer
+        document = {"timeEnd": update.at, "text": f"{text}: {update.text}" if update.text else text}
+        response = await session.request("PATCH", f"/api/annotations/{annotation_id}", document=document)
+        if isinstance(response, RequestFailure):
+            self._ids[update.node] = opened
+            return response
         return None
 
-    def _report_failure(self, mark: _OpenMark | _CloseMark, cause: str) -> None:
+    def _report_failure(self, update: _AnnotationStart | _AnnotationEnd, cause: str) -> None:
         """Report that an annotation could not be written, once for each cause."""
-        action = "opened" if isinstance(mark, _OpenMark) else "closed"
-        text = f"the annotation of {mark.node} was not {action}: {cause}"
+        action = "opened" if isinstance(update, _AnnotationStart) else "closed"
+        text = f"the annotation of {update.node} was not {action}: {cause}"
         if cause not in self._reported_causes:
             self._reported_causes.add(cause)
             self._on_problem(text)

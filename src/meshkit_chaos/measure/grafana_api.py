@@ -50,13 +50,13 @@ def create_grafana_api(session: ServerSession, external: ExternalMetrics) -> Sou
 async def find_datasource(session: ServerSession, details: GrafanaSettings) -> _Datasource | RequestFailure:
     """Look up a Grafana data source by uid or name. A data source that is not a Prometheus is a failure."""
     by = f"uid/{quote(details.uid, safe='')}" if details.uid else f"name/{quote(details.name, safe='')}"
-    answer = await session.request("GET", f"/api/datasources/{by}")
-    if isinstance(answer, RequestFailure):
+    response = await session.request("GET", f"/api/datasources/{by}")
+    if isinstance(response, RequestFailure):
         return RequestFailure(
-            cause=f"the data source {details.uid or details.name!r}: {answer.cause}", wait=answer.wait, final=answer.final
+            cause=f"the data source {details.uid or details.name!r}: {response.cause}", wait=response.wait, final=response.final
         )
     try:
-        found = msgspec.json.decode(answer, type=_Datasource)
+        found = msgspec.json.decode(response, type=_Datasource)
     except DECODE_ERRORS as error:
         return RequestFailure(cause=f"the data source {details.uid or details.name!r} cannot be read: {error}")
     if "prometheus" not in found.type:

@@ -76,8 +76,8 @@ async def fetch_page(
     """
     timeout = MemberTimeout(within)
     page = await _fetch_with_timeout(client, url, timeout, max_bytes, _UTF8_HEADERS if any_names else _HEADERS)
-    if isinstance(page, ScrapeFailure) and (doubt := timeout.stopwatch.inconclusive_reason(succeeded=False)):
-        return ScrapeFailure(doubt, instrument=True)
+    if isinstance(page, ScrapeFailure) and (reason := timeout.stopwatch.inconclusive_reason(succeeded=False)):
+        return ScrapeFailure(reason, instrument=True)
     if isinstance(page, MetricsPage):
         return structs.replace(page, delay=round(timeout.stopwatch.delay * 1e9), took=round(timeout.stopwatch.counted * 1e9))
     return page

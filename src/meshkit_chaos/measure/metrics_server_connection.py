@@ -61,7 +61,9 @@ class ServerConnection:
             yield ServerSession(server, self.clock)
 
     @asynccontextmanager
-    async def open(self, queries: Sequence[Query], *, on_round: OnTimedRound, note: OnEvent) -> AsyncIterator[ExternalSource]:
+    async def open(
+        self, queries: Sequence[Query], *, on_round: OnTimedRound, on_event: OnEvent
+    ) -> AsyncIterator[ExternalSource]:
         """Open a poller that fetches the series of ``queries`` from the metrics server during one run.
 
         ``on_round`` receives each scrape round with its samples, and ``on_event`` the events for the journal. The connections
@@ -83,7 +85,7 @@ class ServerConnection:
                 metrics=tuple(dict.fromkeys(name for query in queries for name in query.metric_names)),
             )
             api = self._create_api(ServerSession(server, self.clock))
-            yield ExternalSource(api, config, clock=self.clock, on_round=on_round, note=note)
+            yield ExternalSource(api, config, clock=self.clock, on_round=on_round, on_event=on_event)
 
     def _members_by_label_value(self) -> dict[str, str]:
         """Map each value of the member label to its member.

@@ -85,10 +85,10 @@ class ExternalSource:
         *,
         clock: Clock,
         on_round: OnTimedRound,
-        note: OnEvent,
+        on_event: OnEvent,
     ) -> None:
         self._api, self._config, self._clock = api, config, clock
-        self._on_round, self._note = on_round, note
+        self._on_round, self._on_event = on_round, on_event
         self._select = parse_select_matchers(config.external.select)
         self._health = health_selector(config.external.member_label, config.members, self._select)
         self._stopped = asyncio.Event()
@@ -198,7 +198,7 @@ class ExternalSource:
         external = self._config.external
         skew = offset.middle - (self._clock.wall_ns() - self._clock.monotonic_ns())
         error = (offset.hi - offset.lo) // 2
-        self._note(
+        self._on_event(
             ev.SourceDescribed(
                 source=SCRAPE,
                 server=self._config.server,
@@ -214,10 +214,12 @@ class ExternalSource:
         for text in info.notes:
             self._report_once(text)
         if abs(skew) - error > _MAX_CLOCK_OFFSET_NS:
-            far = f"{Duration(abs(skew) // _NS_PER_MS * _NS_PER_MS)} {'ahead of' if skew > 0 else 'behind'} this machine's"
+            skew_text = (
+                f"{Duration(abs(skew) // _NS_PER_MS * _NS_PER_MS)} {'ahead of' if skew > 0 else 'behind'} this machine's"
+            )
             self._report_once(
-                f"its clock is {far} (±{Duration(error // 1000 * 1000)}); sample times are corrected by that difference, but "
-                "you should synchronise both clocks"
+                f"its clock is {skew_text} (±{Duration(error // 1000 * 1000)}); sample times are corrected by that "
+                "difference, but you should synchronise both clocks"
             )
 
     async def _read_server_clock(self) -> RequestFailure | None:
@@ -244,7 +246,7 @@ class ExternalSource:
         started = self._clock.monotonic_ns()
         seen = started + self._offset.project_to(started).lo
         window = SourceWindow(start=self._assembler.fetch_from, end=started + self._offset.project_to(started).hi)
-        doubts: dict[str, None] = {}
+        warnings: dict[str, None] = {}
         clock_task = asyncio.ensure_future(self._read_server_clock())
         try:
             for chunk in split_window(window, _MAX_FETCH_WINDOW_NS):
@@ -254,15 +256,15 @@ class ExternalSource:
                 found = await self._add_shared_target_health(found, chunk)
                 if isinstance(found, RequestFailure):
                     return found
-                doubts |= dict.fromkeys(found.warnings)
-                self._check_future_timestamps(found, chunk.end, doubts)
+                warnings |= dict.fromkeys(found.warnings)
+                self._check_future_timestamps(found, chunk.end, warnings)
                 self._assembler.take(found.series)
         finally:
             failure = await clock_task
         if failure is not None:
             return failure
         self._warn_if_slow(self._clock.monotonic_ns() - started)
-        self._emit_rounds(seen, "; ".join(doubts))
+        self._emit_rounds(seen, "; ".join(warnings))
         await self._report_missing_metrics(SourceWindow(start=self._assembler.fetch_from, end=window.end))
         return None
 
@@ -292,13 +294,13 @@ class ExternalSource:
         """
         found: list[FetchResult] = []
         for start in range(0, len(selectors), _MAX_CONCURRENT_QUERIES):
-            answers = await asyncio.gather(
+            responses = await asyncio.gather(
                 *(self._api.raw(text, window) for text in selectors[start : start + _MAX_CONCURRENT_QUERIES])
             )
-            for answer in answers:
-                if isinstance(answer, RequestFailure):
-                    return answer
-                found.append(answer)
+            for response in responses:
+                if isinstance(response, RequestFailure):
+                    return response
+                found.append(response)
         self._matched.update(text for text, one in zip(selectors, found, strict=True) if one.series)
         for text in dict.fromkeys(text for one in found for text in one.infos):
             self._report_once(f"it returned a notice: {text}")
@@ -307,13 +309,13 @@ class ExternalSource:
             self._report_once(f"it returned a warning: {text}")
         return FetchResult(series=tuple(series for one in found for series in one.series), warnings=warnings)
 
-    def _check_future_timestamps(self, result: FetchResult, now: int, doubts: dict[str, None]) -> None:
+    def _check_future_timestamps(self, result: FetchResult, now: int, warnings: dict[str, None]) -> None:
         """Add a warning to ``warnings`` if samples are more than one interval ahead of the server's own time ``now``."""
         newest = max((series.times[-1] for series in result.series), default=0)
         if newest > now + self._config.external.every.ns:
-            doubts[f"sample timestamps are {Duration(newest - now)} ahead of the source's own clock"] = None
+            warnings[f"sample timestamps are {Duration(newest - now)} ahead of the source's own clock"] = None
 
-    def _emit_rounds(self, fetched_until: int, doubt: str) -> None:
+    def _emit_rounds(self, fetched_until: int, warning: str) -> None:
         """Pass the completed scrape rounds to ``on_round``, and warn if the server scrapes less often than configured.
 
         ``fetched_until`` is the server time up to which samples were fetched. A non-empty ``warning`` from the server marks the
@@ -321,10 +323,10 @@ class ExternalSource:
         """
         assert self._assembler is not None
         assert self._offset is not None
-        if doubt:
-            doubt = f"the metrics source warns that its response may be incomplete: {doubt}"
+        if warning:
+            warning = f"the metrics source warns that its response may be incomplete: {warning}"
         clock_map = ClockMap(offset=self._applied_offset, error=self._clock_uncertainty())
-        for round_, samples in self._assembler.emit_due_rounds(fetched_until, clock_map, doubt):
+        for round_, samples in self._assembler.emit_due_rounds(fetched_until, clock_map, warning):
             self._present.update(name for timed in samples.values() for header in timed.headers for name in header.names)
             self._emitted += 1
             self._on_round(round_, samples)
@@ -358,12 +360,12 @@ class ExternalSource:
         known = await self._api.fetch_metric_names() if missing else ()
         for name in missing:
             if name in foreign:
-                self._note(
+                self._on_event(
                     ev.MetricMissing(source=SCRAPE, metric=name, near=(), others=_describe_foreign_series(foreign[name]))
                 )
             elif name not in known:
                 near = tuple(difflib.get_close_matches(name, known, n=_MAX_SUGGESTIONS, cutoff=0.6))
-                self._note(ev.MetricMissing(source=SCRAPE, metric=name, near=near))
+                self._on_event(ev.MetricMissing(source=SCRAPE, metric=name, near=near))
 
     async def _report_empty_selectors(self, recent: SourceWindow) -> set[str]:
         """Record which matcher left each selector without series, and return the affected metric names.
@@ -380,7 +382,7 @@ class ExternalSource:
             if isinstance(found, FetchResult) and (
                 blamed := explain_failed_matcher(sent, [one.labels for one in found.series])
             ):
-                self._note(ev.MetricMissing(source=SCRAPE, metric=sent.metric, near=(), matcher=blamed))
+                self._on_event(ev.MetricMissing(source=SCRAPE, metric=sent.metric, near=(), matcher=blamed))
                 explained.add(sent.metric)
         return explained
 
@@ -388,14 +390,14 @@ class ExternalSource:
         """Record a problem with the metrics server in the journal, unless it was already recorded."""
         if text not in self._reported:
             self._reported.add(text)
-            self._note(ev.ProblemNoted(where=f"metric source {self._config.server}", message=text))
+            self._on_event(ev.ProblemNoted(where=f"metric source {self._config.server}", message=text))
 
 
 def _describe_foreign_series(labels: Labels) -> str:
     """Return a hint that names the other target that exports a metric, and explains how to select it."""
     instance, job = label(labels, "instance"), label(labels, "job")
-    who = " of ".join(part for part in (instance, f"the job {job}" if job else "") if part) or "another target"
+    target = " of ".join(part for part in (instance, f"the job {job}" if job else "") if part) or "another target"
     return (
-        f"{who} has it; if that target is part of your system, select it next to `url`, for example with select: "
+        f"{target} has it; if that target is part of your system, select it next to `url`, for example with select: "
         f"'job=\"{job or '…'}\"'; if it is a member, set `member_value` so that it matches its `member_label`"
     )

@@ -201,7 +201,7 @@ class Prober:
         finally:
             stopwatch.stop()
 
-    def _find_doubt(self, member: str, result: _TimedResult) -> str:
+    def _explain_unreliable_result(self, member: str, result: _TimedResult) -> str:
         """Return why a check's result is unreliable, or an empty string.
 
         A request that was sent late leaves a gap after the previous one, in which an outage could be missed.
@@ -214,24 +214,26 @@ class Prober:
 
     def _emit_round(self, pending: _PendingRound) -> None:
         """Convert one round of probe results, one for each member, to samples and pass them to ``on_round``."""
-        answers = {member: pending.results[member] for member in self._members}
-        doubts = {member: doubt for member, answer in answers.items() if (doubt := self._find_doubt(member, answer))}
-        known = {member: answer for member, answer in answers.items() if member not in doubts}
-        served = any(answer.result.ok for answer in known.values())
+        results = {member: pending.results[member] for member in self._members}
+        unreliable = {
+            member: reason for member, timed in results.items() if (reason := self._explain_unreliable_result(member, timed))
+        }
+        known = {member: timed for member, timed in results.items() if member not in unreliable}
+        any_succeeded = any(timed.result.ok for timed in known.values())
         self._on_round(
             Round(
                 source=self._probe.name,
                 tick=pending.tick,
                 start=pending.start,
                 end=pending.end,
-                failed=doubts,
-                received={member: answer.result.detail for member, answer in known.items() if not answer.result.ok},
-                stalled=round(max(answer.stalled for answer in answers.values()) * 1e9),
+                failed=unreliable,
+                received={member: timed.result.detail for member, timed in known.items() if not timed.result.ok},
+                stalled=round(max(timed.stalled for timed in results.values()) * 1e9),
             ),
-            {member: self._build_samples(member, answer, any_succeeded=served) for member, answer in known.items()},
+            {member: self._build_samples(member, timed, any_succeeded=any_succeeded) for member, timed in known.items()},
         )
         self._last_duration = max(
-            (round(answer.most * 1e9) for answer in known.values() if answer.result.ok), default=self._last_duration
+            (round(timed.most * 1e9) for timed in known.values() if timed.result.ok), default=self._last_duration
         )
         self.set_accelerated(enabled=self._accelerated)
 

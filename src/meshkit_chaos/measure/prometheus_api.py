@@ -65,11 +65,11 @@ class PrometheusApi:
 
     async def fetch_info(self) -> ServerInfo | RequestFailure:
         """Fetch the server's build information, and return its version and whether its range selectors include their start."""
-        answer = await self._session.request("GET", f"{self._prefix}/status/buildinfo")
-        envelope = _decode_envelope(answer, self._session)
+        response = await self._session.request("GET", f"{self._prefix}/status/buildinfo")
+        envelope = _decode_envelope(response, self._session)
         if isinstance(envelope, RequestFailure):
-            if isinstance(answer, RequestFailure) and (not answer.final or "status 401" in answer.cause):
-                return answer
+            if isinstance(response, RequestFailure) and (not response.final or "status 401" in response.cause):
+                return response
             return _parse_build_info(
                 {}, self._flavour
             )  # some compatible servers lack this endpoint, and some gateways block it

@@ -78,7 +78,7 @@ class _SeriesDecoder:
 
     def __init__(self, window: SourceWindow) -> None:
         self._window = window
-        self._told: list[float] = []
+        self._raw_times: list[float] = []
         self._times: tuple[int, ...] = ()
         self._inside = slice(0, 0)
 
@@ -86,7 +86,7 @@ class _SeriesDecoder:
         """Decode one series from its labels and JSON samples, keeping the samples inside the window."""
         labels: Labels = tuple(sorted((name, value) for name, value in metric.items() if value))
         raw_times, values = _decode_samples_fast(samples_json) or _decode_samples_slow(samples_json)
-        if raw_times != self._told:
+        if raw_times != self._raw_times:
             self._update_timestamps(raw_times, labels)
         packed = struct.Struct(f"{len(values)}d").pack(*values)  # twice as fast as array(list)
         return RawSeries(labels, self._times, array("d", packed)[self._inside])
@@ -98,7 +98,7 @@ class _SeriesDecoder:
         if any(map(ge, times, times[1:])):
             raise ValueError(f"the timestamps of {dict(labels)} do not increase")
         inside = slice(bisect_right(times, self._window.start), bisect_right(times, self._window.end))
-        self._told, self._inside, self._times = raw_times, inside, tuple(times[inside])
+        self._raw_times, self._inside, self._times = raw_times, inside, tuple(times[inside])
 
 
 def _decode_samples_fast(samples_json: bytes) -> tuple[list[float], list[float]] | None:

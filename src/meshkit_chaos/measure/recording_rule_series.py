@@ -30,7 +30,7 @@ class RuleSeriesTracker:
         self._spacing: dict[Labels, int] = {}
         self._ends: dict[Labels, int] = {}
         self._superseded: set[_Evaluation] = set()
-        self._there: tuple[Header, ...] = ()
+        self._live: tuple[Header, ...] = ()
         self._until = 0
 
     def take(self, row: Row) -> None:
@@ -54,9 +54,9 @@ class RuleSeriesTracker:
                 if end > now and _evaluation_key(labels, self._last[labels]) not in self._superseded
             }
             self._superseded.clear()
-            self._there = (self._headers.get_or_create(tuple(self._ends)),) if self._ends else ()
+            self._live = (self._headers.get_or_create(tuple(self._ends)),) if self._ends else ()
             self._until = min(self._ends.values(), default=now + self._every)
-        return self._there
+        return self._live
 
 
 def _evaluation_key(labels: Labels, at: int) -> _Evaluation:

@@ -56,11 +56,11 @@ class RowBuffer:
         late = 0
         known = {row.time: row for row in self._released} | self._late
         for row in rows:
-            given = known.get(row.time)
-            if given is not None and given.header is row.header:
+            existing = known.get(row.time)
+            if existing is not None and existing.header is row.header:
                 continue
-            late += len(set(row.header.labels).difference(given.header.labels if given is not None else ()))
-            self._late[row.time] = known[row.time] = self._merge_rows(given, row)
+            late += len(set(row.header.labels).difference(existing.header.labels if existing is not None else ()))
+            self._late[row.time] = known[row.time] = self._merge_rows(existing, row)
         return late
 
     def pop_until(self, end: int) -> list[Row]:

@@ -136,7 +136,7 @@ class Sampler:
     async def _open_metrics_source(self, stack: AsyncExitStack) -> None:
         """Connect to the external metrics server, or else create the scraper."""
         if self._external is not None:
-            opened = self._external.open(self._scraped, on_round=self._on_timed_round, note=self._publish_event)
+            opened = self._external.open(self._scraped, on_round=self._on_timed_round, on_event=self._publish_event)
             self._source = await stack.enter_async_context(opened)
         elif self._targets:
             client = self._client

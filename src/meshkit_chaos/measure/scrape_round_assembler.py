@@ -186,8 +186,8 @@ class RoundAssembler:
     def take(self, series: Iterable[RawSeries]) -> None:
         """Buffer series fetched from the metrics server until their scrapes are due. Repeated samples change nothing."""
         fetched = [(self._register_series(raw.labels), raw) for raw in series if raw.times]
-        if newly_ours := self.belonging.add_member_metrics(known for known, _ in fetched):
-            self._buffers[SHARED].without(newly_ours)
+        if new_member_metrics := self.belonging.add_member_metrics(known for known, _ in fetched):
+            self._buffers[SHARED].without(new_member_metrics)
         together: dict[tuple[str, tuple[int, ...]], dict[Labels, Sequence[float]]] = {}
         for known, raw in fetched:
             if not self.belonging.is_foreign(known):
@@ -206,11 +206,11 @@ class RoundAssembler:
         """Return a member's rows of samples that are newer than everything emitted, and count older ones that came late."""
         if not self._began:
             return rows
-        over = bisect_left(times, self._emitted_until)
-        if over:
-            counts = bisect_left(times, max(self._begin, self._emitted_until - self._schedule.every))
-            self._late_samples += self._buffers[member].put_late(rows[counts:over])
-        return rows[over:]
+        first_new = bisect_left(times, self._emitted_until)
+        if first_new:
+            first_late = bisect_left(times, max(self._begin, self._emitted_until - self._schedule.every))
+            self._late_samples += self._buffers[member].put_late(rows[first_late:first_new])
+        return rows[first_new:]
 
     def find_shared_targets(self, fetched: Iterable[RawSeries]) -> tuple[tuple[str, str], ...]:
         """Return the job and instance of targets that export members' series, if no member has a target of its own."""
@@ -225,7 +225,7 @@ class RoundAssembler:
             self.targets.add_series(known.name, known.labels)
         return known
 
-    def emit_due_rounds(self, fetched_until: int, clock_map: ClockMap, doubt: str = "") -> Rounds:
+    def emit_due_rounds(self, fetched_until: int, clock_map: ClockMap, warning: str = "") -> Rounds:
         """Yield a round with its samples for every scrape that is old enough to be complete on the metrics server.
 
         Samples were fetched up to the server time ``fetched_until``, and ``clock_map`` converts that clock to the local one. A
@@ -241,10 +241,10 @@ class RoundAssembler:
             self._emitted_until = min(until, self._emitted_until + _SLOTS_PER_BATCH * slot_ns)
             rows = {member: buffer.pop_until(self._emitted_until) for member, buffer in self._buffers.items()}
             if scrapes := self._find_regular_scrapes(rows, slot_ns):
-                yield from self._emit_in_bulk(scrapes, slot_ns, clock_map, doubt)
+                yield from self._emit_in_bulk(scrapes, slot_ns, clock_map, warning)
             else:
-                yield from self._emit_one_by_one(self._merge_rows(rows), slot_ns, clock_map, doubt)
-        yield from self._emit_empty_rounds(until, self._carried, clock_map, doubt)
+                yield from self._emit_one_by_one(self._merge_rows(rows), slot_ns, clock_map, warning)
+        yield from self._emit_empty_rounds(until, self._carried, clock_map, warning)
 
     def _find_regular_scrapes(self, rows: Mapping[str, Sequence[Row]], slot_ns: int) -> dict[str, RegularScrapes]:
         """Return each member's scrapes for bulk processing if all were on time, successful and had the same series.
@@ -274,7 +274,7 @@ class RoundAssembler:
             found[member] = scrapes
         return found
 
-    def _emit_in_bulk(self, scrapes: Mapping[str, RegularScrapes], slot_ns: int, clock_map: ClockMap, doubt: str) -> Rounds:
+    def _emit_in_bulk(self, scrapes: Mapping[str, RegularScrapes], slot_ns: int, clock_map: ClockMap, warning: str) -> Rounds:
         """Yield the rounds for scrapes that were all on time and successful, without processing each scrape separately.
 
         The first round carries the samples of all rounds. A non-empty ``warning`` marks the rounds as unreliable.
@@ -286,24 +286,24 @@ class RoundAssembler:
             own.update_target(self.targets)
             at = self._update_member_status(member, self._newest)
             samples[member] = TimedSamples(own.to_table(offset), at - offset, self._exported[member].headers)
-        for since, tick, answered in round_spans(list(scrapes.values()), begin=self._begin, slot_ns=slot_ns):
-            self._answered = max(self._answered, answered)
+        for since, tick, scrapes_ended in round_spans(list(scrapes.values()), begin=self._begin, slot_ns=slot_ns):
+            self._answered = max(self._answered, scrapes_ended)
             start, end = since - offset - error, self._answered - offset + error
-            yield Round(source=SCRAPE, tick=tick - offset, start=start, end=end, doubt=doubt), samples
+            yield Round(source=SCRAPE, tick=tick - offset, start=start, end=end, doubt=warning), samples
             samples = {}
 
-    def _emit_one_by_one(self, events: Sequence[_MemberRow], slot_ns: int, clock_map: ClockMap, doubt: str) -> Rounds:
+    def _emit_one_by_one(self, rows: Sequence[_MemberRow], slot_ns: int, clock_map: ClockMap, warning: str) -> Rounds:
         """Group the members' rows of samples into scrape rounds, and yield each round with its samples.
 
         This is the general path, which also handles late and failed scrapes. A non-empty ``warning`` marks the rounds as
         unreliable.
         """
-        for group in self._group_into_rounds(events, slot_ns):
+        for group in self._group_into_rounds(rows, slot_ns):
             tick = group[-1].row.time
             if self._is_ready(group, tick):
                 if self._early or tick - self._newest > self._schedule.every:
-                    yield from self._emit_empty_rounds(tick, group, clock_map, doubt)
-                yield self._build_round(group, tick, clock_map, doubt)
+                    yield from self._emit_empty_rounds(tick, group, clock_map, warning)
+                yield self._build_round(group, tick, clock_map, warning)
             else:
                 self._early += group
 
@@ -316,7 +316,7 @@ class RoundAssembler:
             )
         return self._ready
 
-    def _emit_empty_rounds(self, until: int, waiting: list[_MemberRow], clock_map: ClockMap, doubt: str) -> Rounds:
+    def _emit_empty_rounds(self, until: int, waiting: list[_MemberRow], clock_map: ClockMap, warning: str) -> Rounds:
         """Yield a round for each scrape interval before ``until`` in which no member was scraped.
 
         Each round consumes the ``waiting`` rows of samples that precede it, such as those of recording rules. A non-empty
@@ -329,7 +329,7 @@ class RoundAssembler:
             tick = self._newest + self._schedule.every
             before = [event for event in waiting if event.row.time <= tick]
             del waiting[: len(before)]
-            yield self._build_round(before, tick, clock_map, doubt)
+            yield self._build_round(before, tick, clock_map, warning)
 
     def _merge_rows(self, rows_by_member: Mapping[str, Sequence[Row]]) -> list[_MemberRow]:
         """Merge all members' rows of samples in time order. At equal times, rows that belong to no member come last."""
@@ -339,7 +339,7 @@ class RoundAssembler:
                 found += map(_MemberRow, repeat(member), rows, repeat(self.targets.columns_for(header, member)))
         return sorted(found, key=attrgetter("row.time"))  # stable sort, so shared rows stay last
 
-    def _group_into_rounds(self, events: Iterable[_MemberRow], slot_ns: int) -> Iterator[list[_MemberRow]]:
+    def _group_into_rounds(self, rows: Iterable[_MemberRow], slot_ns: int) -> Iterator[list[_MemberRow]]:
         """Split rows of samples into one group for each scrape round, which spans at most one time slot of ``slot_ns``.
 
         A group ends with a scrape, and has at most one scrape per target. Rows after the last scrape are kept for the next
@@ -349,12 +349,12 @@ class RoundAssembler:
         trailing: list[_MemberRow] = []
         scraped: set[ScrapeTarget] = set()
         slot_end = NEVER
-        for event in events:
-            targets = event.scrapes.targets
+        for row in rows:
+            targets = row.scrapes.targets
             if not targets:
-                trailing.append(event)
+                trailing.append(row)
                 continue
-            time = event.row.time
+            time = row.row.time
             if time >= slot_end or not scraped.isdisjoint(targets):
                 if scraped:
                     yield group
@@ -364,24 +364,24 @@ class RoundAssembler:
             if trailing:
                 group += trailing
                 trailing = []
-            group.append(event)
+            group.append(row)
         if scraped:
             yield group
             group = []
         self._carried = [*group, *trailing]
 
-    def _add_shared_row(self, event: _MemberRow) -> None:
+    def _add_shared_row(self, shared_row: _MemberRow) -> None:
         """Record samples that belong to no single member, such as those of a recording rule or a shared exporter.
 
         A scrape that they report applies to all members without their own target.
         """
-        self._rules.take(event.row)
-        if event.scrapes.targets:
+        self._rules.take(shared_row.row)
+        if shared_row.scrapes.targets:
             sharing = [exports for member, exports in self._exported.items() if not self.targets.has_own_target(member)]
-            since = min([event.row.time, *(row.time for exports in sharing for row in exports.pending)])
-            self.targets.record_scrapes(event.row, event.scrapes, since=since)
+            since = min([shared_row.row.time, *(row.time for exports in sharing for row in exports.pending)])
+            self.targets.record_scrapes(shared_row.row, shared_row.scrapes, since=since)
             for exports in sharing:
-                exports.complete_scrape(event.scrapes.targets)
+                exports.complete_scrape(shared_row.scrapes.targets)
             self._holds_until = dict.fromkeys(self._exported, NEVER)
 
     def _update_member_status(self, member: str, tick: int) -> int:
@@ -404,7 +404,7 @@ class RoundAssembler:
         return status.at
 
     def _build_round(
-        self, group: Sequence[_MemberRow], tick: int, clock_map: ClockMap, doubt: str
+        self, group: Sequence[_MemberRow], tick: int, clock_map: ClockMap, warning: str
     ) -> tuple[Round, dict[str, TimedSamples]]:
         """Build the scrape round at server time ``tick``, with each member's samples, from a group of sample rows.
 
@@ -437,15 +437,15 @@ class RoundAssembler:
             start=since - offset - clock_map.error,
             end=max([tick, self._answered, *map(_ENDED, scraped)]) - offset + clock_map.error,
             failed={member: self._failed[member] for member in exported if member in self._failed} if self._failed else {},
-            doubt=self._add_lateness_warning(doubt) if self._late_samples else doubt,
+            doubt=self._add_lateness_warning(warning) if self._late_samples else warning,
         )
         return round_, samples
 
-    def _add_lateness_warning(self, doubt: str) -> str:
+    def _add_lateness_warning(self, earlier_warning: str) -> str:
         """Return ``earlier_warning`` plus a warning that samples arrived after the configured lag, and reset their count."""
         late, self._late_samples = self._late_samples, 0
         warning = f"{late} samples became visible more than {self._schedule.lag / 10**9:g}s after they were taken: raise `lag`"
-        return f"{doubt}; {warning}" if doubt else warning
+        return f"{earlier_warning}; {warning}" if earlier_warning else warning
 
     def detect_slower_interval(self) -> int | None:
         """Return the observed scrape interval in ns if it is clearly longer than the configured one, else None."""

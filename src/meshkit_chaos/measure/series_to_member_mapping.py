@@ -19,11 +19,11 @@ from meshkit_chaos.promql.series import Labels, label
 class AttributedSeries(Struct, frozen=True):
     """A series from a metrics server, with the member that it belongs to; ``member`` is empty if there is none.
 
-    ``labels`` are the labels as they are recorded, and ``theirs`` are the original labels on the server.
+    ``labels`` are the labels as they are recorded, and ``server_labels`` are the original labels on the server.
     """
 
     labels: Labels
-    theirs: Labels
+    server_labels: Labels
     name: str
     member: str
 
@@ -69,9 +69,11 @@ class SeriesOwnership:
             return False  # a shared target's health has no member name
         if series.name in self._member_metrics:
             return True
-        if self._selected or not (label(series.theirs, self._label) or self._conflicts_with_members(series.theirs)):
+        if self._selected or not (
+            label(series.server_labels, self._label) or self._conflicts_with_members(series.server_labels)
+        ):
             return False
-        self.foreign.setdefault(series.name, series.theirs)
+        self.foreign.setdefault(series.name, series.server_labels)
         return True
 
     def _conflicts_with_members(self, labels: Labels) -> bool:

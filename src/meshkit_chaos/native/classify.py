@@ -193,8 +193,8 @@ def _find_linked_runtimes(image: ExecutableHeaders, binary_class: str) -> Iterat
     for library in image.linked:
         name = library.rpartition("/")[2].lower()
         for prefix, of_class, description in toolchain_signatures.LIBRARIES:
-            own = prefix.removeprefix("lib") if name.endswith(".dll") else prefix
-            if of_class == binary_class and name.startswith(own):
+            expected_prefix = prefix.removeprefix("lib") if name.endswith(".dll") else prefix
+            if of_class == binary_class and name.startswith(expected_prefix):
                 yield f"it is linked with {library}: {description}"
 
 

@@ -33,9 +33,9 @@ def compare(name: str, then: BinaryFacts | None, now: BinaryFacts | None) -> Dif
     share = f" ({growth:+.1%})" if growth is not None else ""
     changes = [f"size {then.size} → {now.size} bytes{share}"] if then.size != now.size else ["different content, same size"]
     for attribute in ("binary_class", "toolchain", "platforms", "static", "stripped"):
-        was, is_now = getattr(then, attribute), getattr(now, attribute)
-        if was != is_now:
-            changes.append(f"{attribute.removeprefix('binary_')} {_format_value(was)} → {_format_value(is_now)}")
+        old, new = getattr(then, attribute), getattr(now, attribute)
+        if old != new:
+            changes.append(f"{attribute.removeprefix('binary_')} {_format_value(old)} → {_format_value(new)}")
     changes += [f"now needs {library}" for library in now.linked if library not in then.linked]
     changes += [f"no longer needs {library}" for library in then.linked if library not in now.linked]
     if then.sbom and not now.sbom:

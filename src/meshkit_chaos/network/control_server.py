@@ -19,7 +19,7 @@ import msgspec
 
 from meshkit_chaos.faults import PacketCounts, Shape, Unshape
 from meshkit_chaos.json_codec import encode
-from meshkit_chaos.network import control_messages as say
+from meshkit_chaos.network import control_messages as messages
 from meshkit_chaos.network.namespaces import in_namespace
 
 _BACKLOG: Final = 64
@@ -33,7 +33,7 @@ class Shaper(Protocol):
         """Add or remove one network fault's rules on a member's outgoing links. Raises OSError or ValueError."""
         ...
 
-    def layer_counts(self) -> dict[str, dict[str, PacketCounts]]:
+    def active_layers(self) -> dict[str, dict[str, PacketCounts]]:
         """Return how many packets each active network fault has seen and affected, by sending member and fault name."""
         ...
 
@@ -92,10 +92,12 @@ class ControlServer:
     def _handle_connection(self, connection: socket.socket) -> None:
         """Read one request from a connection, and send the reply with its descriptors."""
         reply, descriptors = (
-            self._build_reply(connection.recv(say.MAX_MESSAGE_BYTES)) if _is_same_user(connection) else (_WRONG_USER_REPLY, [])
+            self._build_reply(connection.recv(messages.MAX_MESSAGE_BYTES))
+            if _is_same_user(connection)
+            else (_WRONG_USER_REPLY, [])
         )
         try:
-            connection.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, say.MAX_MESSAGE_BYTES)
+            connection.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, messages.MAX_MESSAGE_BYTES)
             socket.send_fds(connection, [encode(reply)], descriptors)
         finally:
             for descriptor in descriptors:
@@ -107,34 +109,34 @@ class ControlServer:
         """The namespace descriptors, which must stay open after they are sent to a client."""
         return {*self._namespaces.values(), *(() if self._user is None else (self._user,))}
 
-    def _build_reply(self, data: bytes) -> tuple[say.Reply, list[int]]:
+    def _build_reply(self, data: bytes) -> tuple[messages.Reply, list[int]]:
         """Decode and execute a request, and return the reply and the descriptors to send. Errors become a rejection."""
         try:
-            request = say.decode_request(data)
-            for name in say.members_of(request):
+            request = messages.decode_request(data)
+            for name in messages.members_of(request):
                 if name not in self._namespaces:
-                    return say.ErrorReply(reason=f"there is no member {name!r} in this network"), []
+                    return messages.ErrorReply(reason=f"there is no member {name!r} in this network"), []
             return self._execute(request)
         except (msgspec.MsgspecError, ValueError, OSError) as error:
-            return say.ErrorReply(reason=str(error)), []
+            return messages.ErrorReply(reason=str(error)), []
 
-    def _execute(self, request: say.Request) -> tuple[say.Reply, list[int]]:
+    def _execute(self, request: messages.Request) -> tuple[messages.Reply, list[int]]:
         """Execute a control request for the isolated network, and return the reply and the file descriptors to send."""
         match request:
-            case say.CountsRequest():
-                return say.CountsReply(layers=self._shaper.layer_counts()), []
-            case say.ChangeRequest(call=call):
+            case messages.CountsRequest():
+                return messages.CountsReply(layers=self._shaper.active_layers()), []
+            case messages.ChangeRequest(call=call):
                 self._shaper.change(call)
-                return say.DoneReply(), []
-            case say.SocketRequest(member=member, kind=kind):
+                return messages.DoneReply(), []
+            case messages.SocketRequest(member=member, kind=kind):
                 with in_namespace(self._namespaces[member], home=self._home):
-                    return say.DoneReply(), [socket.socket(socket.AF_INET, _SOCKET_TYPES[kind]).detach()]
-            case say.NamespaceRequest(member=member):
-                return say.DoneReply(), [*(() if self._user is None else (self._user,)), self._namespaces[member]]
+                    return messages.DoneReply(), [socket.socket(socket.AF_INET, _SOCKET_TYPES[kind]).detach()]
+            case messages.NamespaceRequest(member=member):
+                return messages.DoneReply(), [*(() if self._user is None else (self._user,)), self._namespaces[member]]
 
 
 _SOCKET_TYPES: Final = {"tcp": socket.SOCK_STREAM, "udp": socket.SOCK_DGRAM}
-_WRONG_USER_REPLY: Final = say.ErrorReply(reason="this network belongs to another user")
+_WRONG_USER_REPLY: Final = messages.ErrorReply(reason="this network belongs to another user")
 
 
 def _is_same_user(connection: socket.socket) -> bool:

@@ -24,13 +24,13 @@ def _raise_on_error(result: int, call: str) -> None:
         raise OSError(number, f"{call}: {os.strerror(number)}")
 
 
-def main(report: int, namespaces: list[int], hosts: str, user: str, command: list[str]) -> None:
+def main(error_fd: int, namespaces: list[int], hosts: str, user: str, command: list[str]) -> None:
     """Enter the namespaces with these descriptors, switch to ``user``, and exec ``command``.
 
     ``user`` is ``UID:GID:GROUP,…``, or empty for no change. The file ``hosts``, if given, replaces ``/etc/hosts``. ``error_fd``
     is a pipe that closes on a successful exec.
     """
-    os.set_inheritable(report, False)
+    os.set_inheritable(error_fd, False)
     libc = ctypes.CDLL(None, use_errno=True)
     for descriptor in namespaces:
         _raise_on_error(libc.setns(descriptor, 0), "setns")

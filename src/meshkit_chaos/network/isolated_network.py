@@ -23,7 +23,7 @@ import msgspec
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.faults import PacketCounts, Shape, Unshape
 from meshkit_chaos.json_codec import encode
-from meshkit_chaos.network import control_messages as say
+from meshkit_chaos.network import control_messages as messages
 from meshkit_chaos.network import enter
 from meshkit_chaos.network.addresses import hosts_file
 from meshkit_chaos.network.connections import connect
@@ -40,7 +40,7 @@ _ENTER_TIMEOUT_S: Final = 5.0
 _HAS_HOSTS: Final = Path("/etc/hosts").is_file()
 _MAX_DESCRIPTORS: Final = 2
 _CLOSE_ON_EXEC: Final = 0x40000000  # MSG_CMSG_CLOEXEC, for which Python has no name
-_SUCCESS_REPLIES: Final = (say.DoneReply, say.CountsReply)
+_SUCCESS_REPLIES: Final = (messages.DoneReply, messages.CountsReply)
 
 
 @dataclass(frozen=True, slots=True)
@@ -74,13 +74,13 @@ class IsolatedNetwork:
 
     async def start(
         self, network: NetworkSettings, *, variables: Mapping[str, str], tied: bool = False
-    ) -> tuple[subprocess.Popen[bytes], say.SwitchReady]:
+    ) -> tuple[subprocess.Popen[bytes], messages.SwitchReady]:
         """Start the process that hosts the isolated network, and return it once the network is up.
 
         ``variables`` are extra environment variables, which tag the process as part of its test environment. If ``tied`` is
         true, it exits when this process ends for any reason, and removes its directory. Raises EnvironmentProblem.
         """
-        settings = say.LabSettings(
+        settings = messages.LabSettings(
             folder=str(self._folder),
             addresses=self.addresses,
             mtu=network.mtu,
@@ -106,14 +106,14 @@ class IsolatedNetwork:
             with process.stdout as out:
                 reply = _try_decode_reply(await _read_when_ready(out.fileno(), out.readline, _START_TIMEOUT_S) or b"")
         finally:
-            if not isinstance(reply, say.SwitchReady):
+            if not isinstance(reply, messages.SwitchReady):
                 process.kill()
                 process.wait()
                 if process.stdin is not None:
                     process.stdin.close()
-        if isinstance(reply, say.SwitchReady):
+        if isinstance(reply, messages.SwitchReady):
             return process, reply
-        if isinstance(reply, say.ErrorReply):
+        if isinstance(reply, messages.ErrorReply):
             raise EnvironmentProblem(f"the isolated network cannot be created: {reply.reason}", hint=reply.hint)
         reason = (
             log.read_text(encoding="utf-8", errors="replace").strip()[-300:] or f"it was not up within {_START_TIMEOUT_S:g} s"
@@ -123,19 +123,19 @@ class IsolatedNetwork:
     @property
     def control(self) -> Path:
         """The path of the network's control socket."""
-        return self._folder / say.SOCKET
+        return self._folder / messages.SOCKET
 
     async def change(self, call: Shape | Unshape) -> None:
         """Add or remove one network fault's rules, such as delay or loss, on a member's links. Raises EnvironmentProblem."""
-        await self._request(say.ChangeRequest(call=call))
+        await self._request(messages.ChangeRequest(call=call))
 
-    async def layer_counts(self) -> dict[str, dict[str, PacketCounts]]:
+    async def active_layers(self) -> dict[str, dict[str, PacketCounts]]:
         """Return how many packets each active network fault has seen and affected, by sending member and fault name.
 
         Raises EnvironmentProblem.
         """
-        reply, _ = await self._request(say.CountsRequest())
-        assert isinstance(reply, say.CountsReply)
+        reply, _ = await self._request(messages.CountsRequest())
+        assert isinstance(reply, messages.CountsReply)
         return reply.layers
 
     async def connect(self, host: str, port: int, *, origin: str = "") -> Streams:
@@ -161,9 +161,9 @@ class IsolatedNetwork:
             sock.close()
             raise
 
-    async def open_socket(self, member: str, kind: say.Transport = "tcp") -> socket.socket:
+    async def open_socket(self, member: str, kind: messages.Transport = "tcp") -> socket.socket:
         """Return an unconnected socket inside a member's namespace. Raises EnvironmentProblem."""
-        _, (descriptor,) = await self._request(say.SocketRequest(member=member, kind=kind))
+        _, (descriptor,) = await self._request(messages.SocketRequest(member=member, kind=kind))
         sock = socket.socket(fileno=descriptor)
         sock.setblocking(False)
         return sock
@@ -174,7 +174,7 @@ class IsolatedNetwork:
 
         On exit, this waits until the launcher has exec'd the program, and raises EnvironmentProblem if it could not.
         """
-        _, namespaces = await self._request(say.NamespaceRequest(member=member))
+        _, namespaces = await self._request(messages.NamespaceRequest(member=member))
         read, write = os.pipe2(os.O_CLOEXEC | os.O_NONBLOCK)
         try:
             hosts = str(self._folder / _HOSTS) if _HAS_HOSTS else ""
@@ -194,7 +194,7 @@ class IsolatedNetwork:
             reason = error_text.decode(errors="replace") if error_text else f"it took longer than {_ENTER_TIMEOUT_S:g} s"
             raise EnvironmentProblem(f"cannot start a program in the network of {member}: {reason}")
 
-    async def _request(self, request: say.Request) -> tuple[say.Reply, list[int]]:
+    async def _request(self, request: messages.Request) -> tuple[messages.Reply, list[int]]:
         """Send a request on the control socket and return the reply with its descriptors.
 
         Raises EnvironmentProblem if the request is rejected or not answered.
@@ -206,7 +206,7 @@ class IsolatedNetwork:
                 connection.send(encode(request))
                 received = await _read_when_ready(
                     connection.fileno(),
-                    lambda: socket.recv_fds(connection, say.MAX_MESSAGE_BYTES, _MAX_DESCRIPTORS, _CLOSE_ON_EXEC),
+                    lambda: socket.recv_fds(connection, messages.MAX_MESSAGE_BYTES, _MAX_DESCRIPTORS, _CLOSE_ON_EXEC),
                     _REPLY_TIMEOUT_S,
                 )
             except OSError as error:
@@ -220,22 +220,22 @@ class IsolatedNetwork:
         if isinstance(reply, _SUCCESS_REPLIES):
             return reply, list(descriptors)
         raise EnvironmentProblem(
-            reply.reason if isinstance(reply, say.ErrorReply) else "the isolated network's switch did not respond"
+            reply.reason if isinstance(reply, messages.ErrorReply) else "the isolated network's switch did not respond"
         )
 
     def _connect_to_switch(self, connection: socket.socket) -> None:
         """Connect a Unix socket to the control socket of the process that hosts the isolated network."""
         folder_fd = os.open(self._folder, os.O_PATH | os.O_DIRECTORY)
         try:
-            connection.connect(f"/proc/self/fd/{folder_fd}/{say.SOCKET}")
+            connection.connect(f"/proc/self/fd/{folder_fd}/{messages.SOCKET}")
         finally:
             os.close(folder_fd)
 
 
-def _try_decode_reply(data: bytes) -> say.Reply | None:
+def _try_decode_reply(data: bytes) -> messages.Reply | None:
     """Decode a reply from the network's process, or return None if it is malformed."""
     try:
-        return say.decode_reply(data)
+        return messages.decode_reply(data)
     except (msgspec.MsgspecError, ValueError):
         return None
 

@@ -24,7 +24,7 @@ from typing import Final, Literal
 from meshkit_chaos.clock import Clock, SystemClock
 from meshkit_chaos.faults import PacketCounts, Shape, Unshape
 from meshkit_chaos.json_codec import decode, encode
-from meshkit_chaos.network import control_messages as say
+from meshkit_chaos.network import control_messages as messages
 from meshkit_chaos.network.control_server import ControlServer, Shaper
 from meshkit_chaos.network.namespaces import create_endpoints
 from meshkit_chaos.network.netem import NetemShaper, create_bridged_namespaces, has_netem
@@ -67,12 +67,12 @@ class _UserspaceShaper:
         """Add or remove one network fault's rules in the userspace packet switch."""
         self._switch.fabric.change(call, self._clock.monotonic_ns())
 
-    def layer_counts(self) -> dict[str, dict[str, PacketCounts]]:
+    def active_layers(self) -> dict[str, dict[str, PacketCounts]]:
         """Return how many packets each active network fault has seen and affected, by sending member and fault name."""
-        return self._switch.fabric.layer_counts(self._clock.monotonic_ns())
+        return self._switch.fabric.active_layers(self._clock.monotonic_ns())
 
 
-def _create_network(settings: say.LabSettings, clock: Clock, *, home: int) -> _RunningNetwork:
+def _create_network(settings: messages.LabSettings, clock: Clock, *, home: int) -> _RunningNetwork:
     """Create an isolated network of member namespaces with the configured backend. Raises OSError.
 
     ``auto`` uses the userspace packet switch, and falls back to netem only if TUN devices are unavailable. ``home`` is the
@@ -89,7 +89,7 @@ def _create_network(settings: say.LabSettings, clock: Clock, *, home: int) -> _R
     return _create_netem_network(settings, clock, home=home)
 
 
-def _create_switch_network(settings: say.LabSettings, clock: Clock, *, home: int) -> _RunningNetwork:
+def _create_switch_network(settings: messages.LabSettings, clock: Clock, *, home: int) -> _RunningNetwork:
     """Create a network namespace with a TUN device for each member, connected by the userspace packet switch."""
     endpoints = create_endpoints(settings.addresses, mtu=settings.mtu, home=home)
     tun_fds = {name: endpoint.tun_fd for name, endpoint in endpoints.items()}
@@ -102,7 +102,7 @@ def _create_switch_network(settings: say.LabSettings, clock: Clock, *, home: int
     )
 
 
-def _create_netem_network(settings: say.LabSettings, clock: Clock, *, home: int) -> _RunningNetwork:
+def _create_netem_network(settings: messages.LabSettings, clock: Clock, *, home: int) -> _RunningNetwork:
     """Create a network namespace for each member, connected by a kernel bridge whose faults use netem."""
     namespaces = create_bridged_namespaces(settings.addresses, mtu=settings.mtu, home=home)
     shaper = NetemShaper(settings.addresses, clock)
@@ -156,21 +156,21 @@ def main() -> int:
     for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
         signal.signal(number, signal.SIG_IGN)
     gc.freeze()  # the collector need not scan imported modules
-    settings = decode(sys.argv[1], say.LabSettings)
+    settings = decode(sys.argv[1], messages.LabSettings)
     clock = SystemClock()
     try:
         user = unshare_network()
         home = os.open(OWN_NETWORK, os.O_RDONLY | os.O_CLOEXEC)
         built = _create_network(settings, clock, home=home)
         keeper = ControlServer(
-            Path(settings.folder) / say.SOCKET,
+            Path(settings.folder) / messages.SOCKET,
             namespaces=built.namespaces,
             home=home,
             user=os.open(OWN_USER, os.O_RDONLY | os.O_CLOEXEC) if user else None,
             shaper=built.shaper,
         )
     except (OSError, ImportError) as error:
-        _print_reply(say.ErrorReply(reason=str(error), hint=hint_for(error)))
+        _print_reply(messages.ErrorReply(reason=str(error), hint=hint_for(error)))
         return 1
     if settings.tied:
         _exit_when_stdin_closes(Path(settings.folder))
@@ -181,7 +181,7 @@ def main() -> int:
         gc.collect()
         gc.freeze()
         gc.disable()  # the switch creates no cycles, and collections would delay packets
-    _print_reply(say.SwitchReady(backend=built.backend, user=user))
+    _print_reply(messages.SwitchReady(backend=built.backend, user=user))
     built.serve(keeper.fileno(), keeper.handle_pending)
     return 0
 
@@ -203,7 +203,7 @@ def _exit_when_stdin_closes(folder: Path) -> None:
     threading.Thread(target=wait, daemon=True).start()
 
 
-def _print_reply(reply: say.Reply) -> None:
+def _print_reply(reply: messages.Reply) -> None:
     """Write the network's startup result to stdout as one line of JSON, for the parent process."""
     sys.stdout.buffer.write(encode(reply) + b"\n")
     sys.stdout.buffer.flush()

@@ -97,12 +97,12 @@ class Fabric:
             )
             for receiver in call.towards
         }
-        for link, treatment in links.items():
+        for link, impairment in links.items():
             if existing is not None and link in existing.on:  # its held packets are still in flight
-                treatment.last_due = existing.on[link].last_due
+                impairment.last_due = existing.on[link].last_due
         self._store_layer(key, _Layer(call, until, tally, links))
         if existing is not None:
-            self._let_go(key, existing.on.keys() - links.keys(), now)
+            self._remove_delay(key, existing.on.keys() - links.keys(), now)
         self._rebuild_links((existing.on if existing is not None else {}) | links)
 
     def _policy_ports(self, link: Link, policy: LinkPolicy) -> PortPair:
@@ -126,10 +126,10 @@ class Fabric:
         """Remove an active network fault, and take its delay off the packets that are still waiting for delivery."""
         layer = self._layers.pop(key)
         self._rebuild_links(layer.on)
-        self._let_go(key, layer.on.keys(), now)
+        self._remove_delay(key, layer.on.keys(), now)
         self._next_expiry = min((left.until for left in self._layers.values()), default=None)
 
-    def _let_go(self, key: LayerKey, links: Collection[Link], now: int) -> None:
+    def _remove_delay(self, key: LayerKey, links: Collection[Link], now: int) -> None:
         """Take the delay that the network fault ``key`` added off the packets that await delivery on these links."""
         if links and self._held:
             self._held = [held.without(key, now) if held.link in links else held for held in self._held]
@@ -153,12 +153,12 @@ class Fabric:
         Delayed packets are held until they are due.
         """
         arrivals: list[tuple[int, bytes, tuple[tuple[LayerKey, int], ...]]] = [(now, packet, ())]
-        treatments = self._links.get(link, ())
-        for key, treatment in treatments:
+        impairments = self._links.get(link, ())
+        for key, impairment in impairments:
             arrivals = [
                 (later, treated, (*delays, (key, later - at)))
                 for at, data, delays in arrivals
-                for later, treated in treatment.process(data, at)
+                for later, treated in impairment.process(data, at)
             ]
         immediate = []
         overdue = bool(self._held) and self._held[0].at <= now  # overdue packets go first
@@ -166,7 +166,7 @@ class Fabric:
             if at <= now and not overdue:
                 immediate.append(data)
             elif self._held_bytes + len(data) > MAX_HELD_BYTES:
-                treatments[0][1].tally.dropped += 1
+                impairments[0][1].tally.dropped += 1
             else:
                 self._number += 1
                 self._held_bytes += len(data)
@@ -191,10 +191,10 @@ class Fabric:
 
     def _is_cut(self, link: Link, packet: bytes) -> bool:
         """Return whether an active network fault blocks the link for this packet, and count the drop if so."""
-        for _, treatment in self._links.get(link, ()):
-            if treatment.policy.cut and treatment.applies_to(packet):
-                treatment.tally.seen += 1
-                treatment.tally.dropped += 1
+        for _, impairment in self._links.get(link, ()):
+            if impairment.policy.cut and impairment.applies_to(packet):
+                impairment.tally.seen += 1
+                impairment.tally.dropped += 1
                 return True
         return False
 
@@ -206,7 +206,7 @@ class Fabric:
         first_held = self._held[0].at if self._held else None
         return min((at for at in (self._next_expiry, first_held) if at is not None), default=None)
 
-    def layer_counts(self, now: int) -> dict[str, dict[str, PacketCounts]]:
+    def active_layers(self, now: int) -> dict[str, dict[str, PacketCounts]]:
         """Return how many packets each active network fault has seen and affected, by sending member and fault name."""
         out: dict[str, dict[str, PacketCounts]] = {}
         for (member, name), layer in sorted(self._layers.items()):

@@ -206,7 +206,7 @@ class NetemShaper:
         if wanted:
             self._applied[link] = wanted
 
-    def layer_counts(self) -> dict[str, dict[str, PacketCounts]]:
+    def active_layers(self) -> dict[str, dict[str, PacketCounts]]:
         """Return how many packets each active network fault has seen and dropped, by sending member and fault name.
 
         The kernel counts them from when each link was last configured.

@@ -181,18 +181,18 @@ class Stopwatch:
 
         The relay, such as a port-forward, may have held the request from the start.
         """
-        doubtful = self.counted - max(0.0, self._loop.time() - until)
-        if doubtful > 0:
-            self.counted -= doubtful
-            self.relayed += doubtful
+        uncertain = self.counted - max(0.0, self._loop.time() - until)
+        if uncertain > 0:
+            self.counted -= uncertain
+            self.relayed += uncertain
             self._pings_due = [self._timeout]
 
-    def _finish(self, trouble: str) -> None:
+    def _finish(self, tool_failure: str) -> None:
         """Stop the stopwatch and call its ``expire`` callback.
 
         ``tool_failure`` describes a failure in the tool, or is empty.
         """
-        self._trouble = self._trouble or trouble
+        self._trouble = self._trouble or tool_failure
         self.stop()
         self._expire()
 

@@ -31,7 +31,7 @@ _FAILURE_LIMITS: Final = (10, 5000)
 
 
 def are_other_clusters_clean(
-    history: HistoryReader, past: CauseHistory, causes: Sequence[Cause], *, branch: str, streak: int
+    history: HistoryReader, cause_history: CauseHistory, causes: Sequence[Cause], *, branch: str, streak: int
 ) -> bool:
     """Return whether recurring failures have also stopped in every other cluster in which they occurred.
 
@@ -40,35 +40,37 @@ def are_other_clusters_clean(
     """
     subject = {"branch": branch} if branch not in ("", OTHER_BRANCHES) else {}
     for cause in causes:
-        names = (cause.scenario, *(was for was, now in past.renames.items() if now == cause.scenario))
-        for cluster in _find_affected_clusters(history, past, cause, ResultQuery(scenarios=names, subject=subject)):
+        names = (cause.scenario, *(was for was, now in cause_history.renames.items() if now == cause.scenario))
+        for cluster in _find_affected_clusters(history, cause_history, cause, ResultQuery(scenarios=names, subject=subject)):
             found = history.results(
                 ResultQuery(scenarios=names, subject={"cluster": cluster, **subject}, newest=BRANCH_RESULT_LIMIT)
             )
             series = tuple(
-                one for one in apply_renames(found, past.renames) if one.environment_class == cause.environment_class
+                one for one in apply_renames(found, cause_history.renames) if one.environment_class == cause.environment_class
             )
-            if not series or series[0].at < past.invocation.at - INACTIVE_AFTER.ns:
+            if not series or series[0].at < cause_history.invocation.at - INACTIVE_AFTER.ns:
                 continue
-            if not past.cluster and is_single_fanout(series):  # a temporary cluster: its successors were counted
+            if not cause_history.cluster and is_single_fanout(series):  # a temporary cluster: its successors were counted
                 continue
             by_scenario = {(cause.scenario, cause.environment_class): series}
-            if count_clean_streak(replace(past, line=by_scenario, every=by_scenario), [cause], branch) < streak:
+            if count_clean_streak(replace(cause_history, line=by_scenario, every=by_scenario), [cause], branch) < streak:
                 return False
     return True
 
 
-def _find_affected_clusters(history: HistoryReader, past: CauseHistory, cause: Cause, query: ResultQuery) -> Iterator[str]:
+def _find_affected_clusters(
+    history: HistoryReader, cause_history: CauseHistory, cause: Cause, query: ResultQuery
+) -> Iterator[str]:
     """Yield the clusters, other than the current invocation's, in which a recurring failure occurred, newest first."""
     verdicts: tuple[VerdictName, ...] = ("inconclusive", "invalid", "not-run") if cause.kind in UNPROVEN_KINDS else ("fail",)
-    seen = {"", cluster_of(past.invocation)}
+    seen = {"", cluster_of(cause_history.invocation)}
     for newest in _FAILURE_LIMITS:
-        bad = history.results(
+        failures = history.results(
             structs.replace(query, environment_class=cause.environment_class, verdicts=verdicts, newest=newest)
         )
-        for result in apply_renames(bad, past.renames):
+        for result in apply_renames(failures, cause_history.renames):
             if cluster_of(result) not in seen and has_cause(result, cause):
                 seen.add(cluster_of(result))
                 yield cluster_of(result)
-        if len(bad) < newest or not any(map(cluster_of, bad)):
+        if len(failures) < newest or not any(map(cluster_of, failures)):
             return

@@ -103,8 +103,8 @@ class ChannelContext:
         Threads are matched by their failure cause, because a thread's key may predate a rename of the scenario.
         """
         found = next((one for _, one in sorted(self.branch_threads.items()) if one.causes[:1] == (cause,)), None)
-        usual = [cause.key] if is_default_branch(self.branch, self.past.nightly) else []
-        keys = chain(usual, (cause.key_for_branch(self.branch, salt) for salt in count()))
+        default_keys = [cause.key] if is_default_branch(self.branch, self.past.nightly) else []
+        keys = chain(default_keys, (cause.key_for_branch(self.branch, salt) for salt in count()))
         return found or Thread(next(key for key in keys if key not in self.threads), ())
 
     @cached_property
@@ -124,38 +124,38 @@ class ChannelContext:
         An issue tracker gets all updates of its tickets, even without a matching route. ``branch``: the git branch that the
         event is about, if it is not the invocation's.
         """
-        topic = RoutedEvent(
+        event = RoutedEvent(
             occasion=occasion,
             scenarios=tuple({one.result.scenario: one.result for one in occurrences}.values()),
             environment_class=occurrences[0].result.environment_class,
             subject=self.past.invocation.subject | ({"branch": branch} if branch else {}),
         )
-        why = explain_route(self.routing, self.channel, topic)
+        why = explain_route(self.routing, self.channel, event)
         if not why and self.is_tracker and occasion in ("still-failing", "changed", "recovered"):
             return "the failure has a ticket in this tracker"
         return why
 
 
-def decide_causes(view: ChannelContext) -> Iterator[NotifyAction]:
+def decide_causes(context: ChannelContext) -> Iterator[NotifyAction]:
     """Yield all notifications for one channel about new, ongoing, changed and recovered failures in an invocation."""
-    ongoing, joining, fresh = _assign_to_threads(view)
+    ongoing, joining, fresh = _assign_to_threads(context)
     for key in sorted({*ongoing, *joining}):
-        thread = view.threads[key]
+        thread = context.threads[key]
         if joining.get(key):
-            yield from _decide_changed(view, thread, joining[key])
+            yield from _decide_changed(context, thread, joining[key])
         else:
-            yield from _decide_still_failing(view, thread, ongoing[key])
-    routed = [occurrence for occurrence in fresh if view.reason("first-failure", [occurrence])]
-    sizes = Counter(one.environment_class for one in view.past.results)
-    storms, alone = group_into_storms(routed, storm_at=view.routing.rules.storm_at, totals=sizes)
+            yield from _decide_still_failing(context, thread, ongoing[key])
+    routed = [occurrence for occurrence in fresh if context.reason("first-failure", [occurrence])]
+    sizes = Counter(one.environment_class for one in context.past.results)
+    storms, alone = group_into_storms(routed, storm_at=context.routing.rules.storm_at, totals=sizes)
     for storm in (*storms, *(Storm(one.cause, (one,)) for one in alone)):
-        yield from _decide_first_failure(view, storm)
-    for key in sorted((view.branch_threads | view.on(OTHER_BRANCHES)).keys() - ongoing.keys() - joining.keys()):
-        yield from _decide_recovery(view, view.threads[key])
+        yield from _decide_first_failure(context, storm)
+    for key in sorted((context.branch_threads | context.on(OTHER_BRANCHES)).keys() - ongoing.keys() - joining.keys()):
+        yield from _decide_recovery(context, context.threads[key])
 
 
 def _assign_to_threads(
-    view: ChannelContext,
+    context: ChannelContext,
 ) -> tuple[dict[str, list[Occurrence]], dict[str, list[Occurrence]], list[Occurrence]]:
     """Split an invocation's failures into those that a thread already reports, those that join one, and new ones.
 
@@ -164,58 +164,67 @@ def _assign_to_threads(
     """
     ongoing: dict[str, list[Occurrence]] = {}
     joining: dict[str, list[Occurrence]] = {}
-    fresh: list[Occurrence] = []
-    threads = [thread for _, thread in sorted(view.branch_threads.items()) if thread.open and thread.members]
-    shared = view.branch == OTHER_BRANCHES and "tag" not in view.past.invocation.subject
-    elsewhere = view.cause_threads.values() if shared else ()
-    for occurrence in view.occurrences:
+    new: list[Occurrence] = []
+    threads = [thread for _, thread in sorted(context.branch_threads.items()) if thread.open and thread.members]
+    shared = context.branch == OTHER_BRANCHES and "tag" not in context.past.invocation.subject
+    elsewhere = context.cause_threads.values() if shared else ()
+    for occurrence in context.occurrences:
         holder = next((thread for thread in threads if thread.reports_cause(occurrence.cause)), None)
-        if holder is not None and holder.storm_cause is None and _is_first_on_tag(view, occurrence):
-            fresh.append(occurrence)
-        elif holder is not None and _has_returned(view, holder, occurrence):
+        if holder is not None and holder.storm_cause is None and _is_first_on_tag(context, occurrence):
+            new.append(occurrence)
+        elif holder is not None and _has_returned(context, holder, occurrence):
             joining.setdefault(holder.key, []).append(occurrence)
         elif holder is not None:
             ongoing.setdefault(holder.key, []).append(occurrence)
         elif any(thread.reported_until_after(occurrence.cause, occurrence.result.at) for thread in elsewhere):
             continue
-        elif occurrence.cause not in view.known and not occurrence.quiet(view.routing.rules.unproven_after):
+        elif occurrence.cause not in context.known and not occurrence.quiet(context.routing.rules.unproven_after):
             other = next(
-                (thread for thread in threads if _replaces_cause(view, thread, occurrence) or _joins_storm(thread, occurrence)),
+                (
+                    thread
+                    for thread in threads
+                    if _replaces_cause(context, thread, occurrence) or _joins_storm(thread, occurrence)
+                ),
                 None,
             )
             if other is None:
-                fresh.append(occurrence)
+                new.append(occurrence)
             else:
                 joining.setdefault(other.key, []).append(occurrence)
-    return ongoing, joining, fresh
+    return ongoing, joining, new
 
 
-def _is_first_on_tag(view: ChannelContext, occurrence: Occurrence) -> bool:
+def _is_first_on_tag(context: ChannelContext, occurrence: Occurrence) -> bool:
     """Return whether this is the first time that the build with the tested git tag fails this objective (SLO)."""
-    tag = view.past.invocation.subject.get("tag")
-    if view.branch != OTHER_BRANCHES or not tag or occurrence.cause.kind in UNPROVEN_KINDS or occurrence.cause in view.known:
+    tag = context.past.invocation.subject.get("tag")
+    if (
+        context.branch != OTHER_BRANCHES
+        or not tag
+        or occurrence.cause.kind in UNPROVEN_KINDS
+        or occurrence.cause in context.known
+    ):
         return False
-    earlier = (one for one in view.past.results_for(occurrence.cause, branch_only=False) if one.at < occurrence.result.at)
+    earlier = (one for one in context.past.results_for(occurrence.cause, branch_only=False) if one.at < occurrence.result.at)
     return not any(one.subject.get("tag") == tag and has_cause(one, occurrence.cause) for one in earlier)
 
 
-def _has_returned(view: ChannelContext, thread: Thread, occurrence: Occurrence) -> bool:
+def _has_returned(context: ChannelContext, thread: Thread, occurrence: Occurrence) -> bool:
     """Return whether a failure had stopped and is back, while another failure kept their notification thread open.
 
     The other failure may belong to a deleted scenario, for example.
     """
     if (
         len(thread.members) < 2
-        or view.branch == OTHER_BRANCHES
+        or context.branch == OTHER_BRANCHES
         or cluster_of(occurrence.result)
-        or occurrence.cause in view.known
+        or occurrence.cause in context.known
     ):
         return False
     is_new = occurrence.result.at > thread.failed_at and occurrence.cause.kind not in UNPROVEN_KINDS
-    return is_new and count_passes_before(view.past, occurrence) >= view.routing.rules.close_after
+    return is_new and count_passes_before(context.past, occurrence) >= context.routing.rules.close_after
 
 
-def _replaces_cause(view: ChannelContext, thread: Thread, occurrence: Occurrence) -> bool:
+def _replaces_cause(context: ChannelContext, thread: Thread, occurrence: Occurrence) -> bool:
     """Return whether a new failure takes the place of those that a notification thread reports.
 
     It does if the same scenario now fails in a different way, and the reported failures no longer occur. A result that is
@@ -225,7 +234,7 @@ def _replaces_cause(view: ChannelContext, thread: Thread, occurrence: Occurrence
         return False
     same = (occurrence.cause.scenario, occurrence.cause.environment_class) in thread.causes_by_scenario
     newer = occurrence.result.at > thread.failed_at
-    return same and newer and thread.storm_cause is None and view.shown.isdisjoint(thread.members)
+    return same and newer and thread.storm_cause is None and context.shown.isdisjoint(thread.members)
 
 
 def _joins_storm(thread: Thread, occurrence: Occurrence) -> bool:
@@ -233,18 +242,18 @@ def _joins_storm(thread: Thread, occurrence: Occurrence) -> bool:
     return thread.storm_cause is not None and belongs_to_storm(occurrence, thread.storm_cause)
 
 
-def _decide_first_failure(view: ChannelContext, storm: Storm) -> Iterator[NotifyAction]:
+def _decide_first_failure(context: ChannelContext, storm: Storm) -> Iterator[NotifyAction]:
     """Yield the first notification about a new failure or group of failures, unless it is already reported."""
-    why = view.reason("first-failure", storm.occurrences)
-    thread = view.thread_for(storm.cause)
-    of_new_tag = not storm.cause.storm and _is_first_on_tag(view, storm.occurrences[0])
-    if (thread.open and not of_new_tag) or thread.covers(view.invocation):
+    why = context.reason("first-failure", storm.occurrences)
+    thread = context.thread_for(storm.cause)
+    is_new_tag = not storm.cause.storm and _is_first_on_tag(context, storm.occurrences[0])
+    if (thread.open and not is_new_tag) or thread.covers(context.invocation):
         return
-    reopened = _count_reopenings(view, thread)
-    message = build_first_failure_message(_build_details(view, thread, storm.cause, storm.occurrences), reopenings=reopened)
+    reopened = _count_reopenings(context, thread)
+    message = build_first_failure_message(_build_details(context, thread, storm.cause, storm.occurrences), reopenings=reopened)
     causes = tuple(dict.fromkeys((storm.cause, *(one.cause for one in storm.occurrences))))
     yield _build_action(
-        view,
+        context,
         thread=thread.key,
         occasion="first-failure",
         message=message,
@@ -253,33 +262,33 @@ def _decide_first_failure(view: ChannelContext, storm: Storm) -> Iterator[Notify
         episode=thread.episode + 1,
         loud=True,
         replaces=tuple(one.key for one in thread.waiting),
-        ticket=_build_ticket(storm.occurrences, "failing", flapping=_is_flapping(view, reopened)),
+        ticket=_build_ticket(storm.occurrences, "failing", flapping=_is_flapping(context, reopened)),
     )
 
 
-def _count_reopenings(view: ChannelContext, thread: Thread) -> int:
+def _count_reopenings(context: ChannelContext, thread: Thread) -> int:
     """Count how often in a row a thread's failure has returned soon after it was resolved, including its return now."""
     last = thread.last
     if last is None or last.occasion != "recovered":
         return 0
-    within = view.routing.rules.reopen_within
-    return thread.count_reopenings(within) + 1 if view.now - last.at <= within.ns else 0
+    within = context.routing.rules.reopen_within
+    return thread.count_reopenings(within) + 1 if context.now - last.at <= within.ns else 0
 
 
-def _is_flapping(view: ChannelContext, reopenings: int) -> bool:
+def _is_flapping(context: ChannelContext, reopenings: int) -> bool:
     """Return whether a failure has returned so often that its ticket is no longer closed automatically."""
-    return reopenings >= view.routing.rules.flapping_after
+    return reopenings >= context.routing.rules.flapping_after
 
 
-def _decide_changed(view: ChannelContext, thread: Thread, occurrences: Sequence[Occurrence]) -> Iterator[NotifyAction]:
+def _decide_changed(context: ChannelContext, thread: Thread, occurrences: Sequence[Occurrence]) -> Iterator[NotifyAction]:
     """Yield the notification that an already reported failure has changed, or that further failures have joined it."""
-    why = view.reason("changed", occurrences)
+    why = context.reason("changed", occurrences)
     if not why:
         return
-    details = _build_details(view, thread, thread.causes[0], occurrences)
+    details = _build_details(context, thread, thread.causes[0], occurrences)
     causes = tuple(dict.fromkeys(one.cause for one in occurrences))
     yield _build_action(
-        view,
+        context,
         thread=thread.key,
         occasion="changed",
         message=build_changed_message(details, previous=thread.members),
@@ -289,94 +298,96 @@ def _decide_changed(view: ChannelContext, thread: Thread, occurrences: Sequence[
         turn=thread.turn,
         replaces=tuple(one.key for one in thread.waiting),
         ticket=_build_ticket(
-            occurrences, "changed", flapping=_is_flapping(view, thread.count_reopenings(view.routing.rules.reopen_within))
+            occurrences, "changed", flapping=_is_flapping(context, thread.count_reopenings(context.routing.rules.reopen_within))
         ),
         loud=any(map(thread.reports_cause, causes)),
-        part=short_hash(causes),
+        key_suffix=short_hash(causes),
     )
 
 
-def _decide_still_failing(view: ChannelContext, thread: Thread, occurrences: Sequence[Occurrence]) -> Iterator[NotifyAction]:
+def _decide_still_failing(context: ChannelContext, thread: Thread, occurrences: Sequence[Occurrence]) -> Iterator[NotifyAction]:
     """Yield a reminder that a failure continues, scheduled for the next time that a reminder is due."""
-    why = view.reason("still-failing", occurrences)
+    why = context.reason("still-failing", occurrences)
     is_new = any(one.result.at > thread.failed_at for one in occurrences)
-    if not why or not is_new or thread.covers(view.invocation):
+    if not why or not is_new or thread.covers(context.invocation):
         return
     opening = thread.now[0].action
     first = opening.ticket.failed_at if opening.ticket else opening.at
-    seen_again = view.is_tracker and thread.turn == 1
-    at_once = seen_again or view.channel.forgets
-    due = 0 if at_once else thread.next_due(view.routing.rules.digest_every)
-    rule = "seen a second time" if seen_again else f"a reminder at most every {view.routing.rules.digest_every}"
+    seen_again = context.is_tracker and thread.turn == 1
+    at_once = seen_again or context.channel.forgets
+    due = 0 if at_once else thread.next_due(context.routing.rules.digest_every)
+    rule = "seen a second time" if seen_again else f"a reminder at most every {context.routing.rules.digest_every}"
     yield _build_action(
-        view,
+        context,
         thread=thread.key,
         occasion="still-failing",
         message=build_still_failing_message(
-            _build_details(view, thread, thread.causes[0], occurrences, thread.members), reported_at=opening.at, failed_at=first
+            _build_details(context, thread, thread.causes[0], occurrences, thread.members),
+            reported_at=opening.at,
+            failed_at=first,
         ),
         reason=f"{format_cause_name(thread.causes[0], thread.members)}: still failing; {rule}; {why}",
         causes=(thread.causes[0], *(one.cause for one in occurrences)),
         episode=thread.episode,
         turn=thread.turn,
-        not_before=due if due > view.now else 0,
+        not_before=due if due > context.now else 0,
         replaces=tuple(one.key for one in thread.waiting),
         ticket=_build_ticket(
-            occurrences, "failing", flapping=_is_flapping(view, thread.count_reopenings(view.routing.rules.reopen_within))
+            occurrences, "failing", flapping=_is_flapping(context, thread.count_reopenings(context.routing.rules.reopen_within))
         ),
     )
 
 
-def _decide_recovery(view: ChannelContext, thread: Thread) -> Iterator[NotifyAction]:
+def _decide_recovery(context: ChannelContext, thread: Thread) -> Iterator[NotifyAction]:
     """Yield the recovery notification, if one is due, for a reported failure that did not occur in this invocation.
 
     After enough consecutive passes, the notification reports the recovery. Before that, it replaces an outdated "still failing"
     reminder that is waiting to be sent.
     """
-    members = thread.members
-    if not thread.open or not any(_is_recovery_evidence(one, thread) for one in view.past.results):
+    causes = thread.members
+    if not thread.open or not any(_is_recovery_evidence(one, thread) for one in context.past.results):
         return
-    branch = OTHER_BRANCHES if thread.key not in view.branch_threads else view.branch
-    streak = count_clean_streak(view.past, members, branch)
-    needed = view.routing.rules.close_after
+    branch = OTHER_BRANCHES if thread.key not in context.branch_threads else context.branch
+    streak = count_clean_streak(context.past, causes, branch)
+    needed = context.routing.rules.close_after
     resolved = streak >= needed
-    if not streak or (not resolved and (not thread.waiting or thread.covers(view.invocation))):
+    if not streak or (not resolved and (not thread.waiting or thread.covers(context.invocation))):
         return
-    if not are_other_clusters_clean(view.history, view.past, members, branch=branch, streak=min(streak, needed)):
+    if not are_other_clusters_clean(context.history, context.past, causes, branch=branch, streak=min(streak, needed)):
         return
-    results = merge_results(*(view.past.evidence(one, branch) for one in members))
+    results = merge_results(*(context.past.evidence(one, branch) for one in causes))
     by_scenario: dict[str, list[Cause]] = {}
-    for member in members:
-        by_scenario.setdefault(member.scenario, []).append(member)
-    good = [one for one in results if any(clears_cause(one, member) for member in by_scenario.get(one.scenario, ()))]
+    for cause in causes:
+        by_scenario.setdefault(cause.scenario, []).append(cause)
+    good = [one for one in results if any(clears_cause(one, cause) for cause in by_scenario.get(one.scenario, ()))]
     occasion: Occasion = "recovered" if resolved else "still-failing"
-    passes = [Occurrence(members[0], one) for one in good]
-    why = view.reason(occasion, passes) or view.reason(occasion, passes, branch=thread.named_branch)
+    passes = [Occurrence(causes[0], one) for one in good]
+    why = context.reason(occasion, passes) or context.reason(occasion, passes, branch=thread.named_branch)
     if not why:
         return
-    flapping = _is_flapping(view, thread.count_reopenings(view.routing.rules.reopen_within))
+    flapping = _is_flapping(context, thread.count_reopenings(context.routing.rules.reopen_within))
     details = RecoveryDetails(
-        routing=view.routing,
+        routing=context.routing,
         cause=thread.causes[0],
         key=thread.key,
-        members=members,
-        clean_results=tuple(good[: streak * len({one.scenario for one in members})]),
-        failed=tuple(one for one in results if any(has_cause(one, member) for member in by_scenario.get(one.scenario, ()))),
-        branch_suffix=format_branch_suffix(branch, view.past.nightly),
+        members=causes,
+        clean_results=tuple(good[: streak * len({one.scenario for one in causes})]),
+        failed=tuple(one for one in results if any(has_cause(one, cause) for cause in by_scenario.get(one.scenario, ()))),
+        branch_suffix=format_branch_suffix(branch, context.past.nightly),
         streak=streak,
         reported_at=thread.now[0].action.at,
         flapping=flapping,
     )
     yield _build_action(
-        view,
+        context,
         thread=thread.key,
         occasion=occasion,
         message=build_recovered_message(details) if resolved else build_passing_so_far_message(details, needed=needed),
-        reason=f"{format_cause_name(thread.causes[0], members)}: {streak} of the {needed} consecutive passes needed; {why}",
+        reason=f"{format_cause_name(thread.causes[0], causes)}: {streak} of the {needed} consecutive passes needed; {why}",
         causes=thread.causes,
         episode=thread.episode,
         turn=thread.turn,
-        not_before=0 if resolved else thread.next_due(view.routing.rules.digest_every),
+        not_before=0 if resolved else thread.next_due(context.routing.rules.digest_every),
         replaces=tuple(one.key for one in thread.waiting),
         ticket=Ticket(
             wish="clean", failed_at=thread.failed_at, clean=streak, flapping=flapping, owner=next(iter(list_owners(good)), "")
@@ -390,19 +401,19 @@ def _is_recovery_evidence(result: PastScenario, thread: Thread) -> bool:
 
     The result must be free of that failure, and newer than the last reported one.
     """
-    members = thread.causes_by_scenario.get((result.scenario, result.environment_class), ())
-    return result.at > thread.failed_at and any(clears_cause(result, one) for one in members)
+    causes = thread.causes_by_scenario.get((result.scenario, result.environment_class), ())
+    return result.at > thread.failed_at and any(clears_cause(result, one) for one in causes)
 
 
 def _build_details(
-    view: ChannelContext, thread: Thread, cause: Cause, occurrences: Sequence[Occurrence], members: tuple[Cause, ...] = ()
+    context: ChannelContext, thread: Thread, cause: Cause, occurrences: Sequence[Occurrence], members: tuple[Cause, ...] = ()
 ) -> CauseDetails:
     """Collect the data from which the message about a recurring failure is built.
 
     ``occurrences``: its failures in this invocation. ``members``: the failure causes that the thread reported earlier.
     """
     return CauseDetails(
-        routing=view.routing, past=view.past, cause=cause, key=thread.key, occurrences=tuple(occurrences), members=members
+        routing=context.routing, past=context.past, cause=cause, key=thread.key, occurrences=tuple(occurrences), members=members
     )
 
 
@@ -420,7 +431,7 @@ def _build_ticket(occurrences: Sequence[Occurrence], status: FailureStatus, *, f
 
 
 def _build_action(
-    view: ChannelContext,
+    context: ChannelContext,
     *,
     thread: str,
     occasion: Occasion,
@@ -433,7 +444,7 @@ def _build_action(
     loud: bool = False,
     not_before: int = 0,
     replaces: tuple[str, ...] = (),
-    part: str = "",
+    key_suffix: str = "",
     branch: str | None = None,
 ) -> NotifyAction:
     """Build a notification about a recurring failure, with a deterministic key so that it is sent only once.
@@ -441,22 +452,22 @@ def _build_action(
     The key consists of the channel, the thread, ``episode`` (how often the failure has started), ``turn`` (the message's
     position since that start), ``key_suffix`` and the event type.
     """
-    ordinal = str(turn) + (f".{part}" if part else "")
+    ordinal = str(turn) + (f".{key_suffix}" if key_suffix else "")
     return NotifyAction(
-        key=f"{view.channel.id}/{thread}/{episode}/{ordinal}/{occasion}",
-        channel=view.channel.id,
+        key=f"{context.channel.id}/{thread}/{episode}/{ordinal}/{occasion}",
+        channel=context.channel.id,
         thread=thread,
         occasion=occasion,
         message=message,
         reason=reason,
-        at=view.now,
+        at=context.now,
         loud=loud,
         not_before=not_before,
         replaces=replaces,
-        invocations=(view.invocation,),
+        invocations=(context.invocation,),
         ticket=ticket,
         causes=causes,
         episode=episode,
         turn=turn,
-        branch=view.branch if branch is None else branch,
+        branch=context.branch if branch is None else branch,
     )

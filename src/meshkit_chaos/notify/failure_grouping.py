@@ -102,14 +102,14 @@ def _count_scenarios(occurrences: Iterable[Occurrence]) -> int:
     return len({one.cause.scenario for one in occurrences})
 
 
-def _build_storm(shared: str, members: Sequence[Occurrence]) -> Storm:
+def _build_storm(shared: str, occurrences: Sequence[Occurrence]) -> Storm:
     """Build a group of related failures (storm) that is reported in one message.
 
     ``shared`` states what the failures have in common, such as "module leadership".
     """
-    first = members[0].cause
+    first = occurrences[0].cause
     cause = Cause(kind=first.kind, environment_class=first.environment_class, shared=shared)
-    return Storm(cause, tuple(members))
+    return Storm(cause, tuple(occurrences))
 
 
 def belongs_to_storm(occurrence: Occurrence, storm: Cause) -> bool:

@@ -73,8 +73,12 @@ class CauseDetails:
 
 def build_first_failure_message(details: CauseDetails, *, reopenings: int, mention: bool = True) -> Message:
     """Build the message for a failure that occurs for the first time, or returns after it was resolved."""
-    again = f" This failure had been resolved, and has returned {format_count(reopenings, 'time')}." if reopenings else ""
-    return _build_failure_message(details, title=_format_title(details), lead=_format_lead(details) + again, mention=mention)
+    returned_note = (
+        f" This failure had been resolved, and has returned {format_count(reopenings, 'time')}." if reopenings else ""
+    )
+    return _build_failure_message(
+        details, title=_format_title(details), lead=_format_lead(details) + returned_note, mention=mention
+    )
 
 
 def build_still_failing_message(details: CauseDetails, *, reported_at: int, failed_at: int) -> Message:
@@ -98,21 +102,28 @@ def build_changed_message(details: CauseDetails, *, previous: Sequence[Cause]) -
 
     ``previous``: the failure causes that were reported so far.
     """
-    was = format_list(clip_line(one.words, 100) for one in previous if not one.storm)
+    previous_text = format_list(clip_line(one.words, 100) for one in previous if not one.storm)
     if details.cause.storm:
         count, again = len(details.occurrences), all(one.cause in previous for one in details.occurrences)
         which = f"{format_count(count, 'scenario')} failing again" if again else format_count(count, "more scenario")
         title = f"{details.routing.project}: {which}, {details.cause.shared}"
-        return _build_failure_message(details, title=title, lead=f"{_format_lead(details)} Previously: {was}.", mention=False)
+        return _build_failure_message(
+            details, title=title, lead=f"{_format_lead(details)} Previously: {previous_text}.", mention=False
+        )
     return _build_failure_message(
-        details, title=f"Changed: {_format_title(details)}", lead=f"{_format_lead(details)} Previously: {was}.", mention=False
+        details,
+        title=f"Changed: {_format_title(details)}",
+        lead=f"{_format_lead(details)} Previously: {previous_text}.",
+        mention=False,
     )
 
 
 def build_recovered_message(details: RecoveryDetails) -> Message:
     """Build the message that a failure is resolved, after enough consecutive clean results."""
-    often = " This failure has returned too often for its ticket to be closed automatically." if details.flapping else ""
-    note = f"{_describe_raised_limit(details) or _describe_flakiness(details)}{often}"
+    flapping_note = (
+        " This failure has returned too often for its ticket to be closed automatically." if details.flapping else ""
+    )
+    note = f"{_describe_raised_limit(details) or _describe_flakiness(details)}{flapping_note}"
     lead = (
         f"{_describe_streak(details)} in a row since {describe_result(details.clean_results[-1])}; first reported on "
         f"{format_utc_minute(details.reported_at)}.{note}"
@@ -123,11 +134,11 @@ def build_recovered_message(details: RecoveryDetails) -> Message:
 
 def build_passing_so_far_message(details: RecoveryDetails, *, needed: int) -> Message:
     """Build the reminder for a failure that has stopped, but has fewer than the ``needed`` consecutive passes."""
-    begun = f"First reported on {format_utc_minute(details.reported_at)}."
+    first_reported = f"First reported on {format_utc_minute(details.reported_at)}."
     lead = (
         f"{_describe_streak(details)} in a row since {describe_result(details.clean_results[-1])}; {needed} are needed to "
         "resolve the failure. "
-        f"{begun}{_describe_flakiness(details)}"
+        f"{first_reported}{_describe_flakiness(details)}"
     )
     title = (
         f"Passing so far: {details.routing.project}: {format_cause_name(details.cause, details.members)}{details.branch_suffix}"

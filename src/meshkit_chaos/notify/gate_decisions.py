@@ -49,8 +49,8 @@ class _GateContext:
     def reason(self, occasion: Occasion, results: Sequence[PastScenario], subject: Mapping[str, str]) -> str:
         """Return a sentence that explains why a release gate event is routed to this channel, or "" if no route matches."""
         env_class = next((one.environment_class for one in results if one.environment_class), "")
-        topic = RoutedEvent(occasion=occasion, scenarios=tuple(results), environment_class=env_class, subject=dict(subject))
-        return explain_route(self.routing, self.channel, topic)
+        event = RoutedEvent(occasion=occasion, scenarios=tuple(results), environment_class=env_class, subject=dict(subject))
+        return explain_route(self.routing, self.channel, event)
 
 
 def decide_gate(
@@ -62,11 +62,11 @@ def decide_gate(
     renames = (
         find_renames(history.results(ResultQuery(scenarios=blocking, newest=1, invalidated=True)), history) if blocking else {}
     )
-    for view in _iter_contexts(history, routing, now=now):
-        existing = group_threads(deliveries, view.channel.id, renames=renames)
+    for context in _iter_contexts(history, routing, now=now):
+        existing = group_threads(deliveries, context.channel.id, renames=renames)
         for thread in _select_threads(decision, existing):
-            found += _decide_gate_change(view, thread, decision)
-        found += _decide_overrides_used(view, decision)
+            found += _decide_gate_change(context, thread, decision)
+        found += _decide_overrides_used(context, decision)
     return _drop_known(found, deliveries)
 
 
@@ -96,12 +96,16 @@ def _select_threads(decision: Decision, existing: dict[str, Thread]) -> list[Thr
     own, *others = (
         get_thread(f"gate:{short_hash(policy, list(zip(RELEASE_LINE_KEYS, line, strict=True)))}", existing) for line in lines
     )
-    of_build = get_thread(f"{own.key}:{short_hash(decision.subject, decision.digests)}", existing)
+    build_thread = get_thread(f"{own.key}:{short_hash(decision.subject, decision.digests)}", existing)
     if decision.unmerged and not branch:
-        return [of_build]
+        return [build_thread]
     closed = [one for one in (own, *others) if _is_gate_closed(one) and not _is_of_older_build(decision, one)]
-    usual = of_build if _is_of_older_build(decision, own) else own
-    return list({one.key: one for one in (*closed, usual)}.values()) if decision.open else [next(iter(closed), usual)]
+    default_thread = build_thread if _is_of_older_build(decision, own) else own
+    return (
+        list({one.key: one for one in (*closed, default_thread)}.values())
+        if decision.open
+        else [next(iter(closed), default_thread)]
+    )
 
 
 def _is_gate_closed(thread: Thread) -> bool:
@@ -136,32 +140,34 @@ def _is_of_older_build(decision: Decision, thread: Thread) -> bool:
     return 0 < tested < last_tested
 
 
-def _decide_gate_change(view: _GateContext, thread: Thread, decision: Decision) -> Iterator[NotifyAction]:
+def _decide_gate_change(context: _GateContext, thread: Thread, decision: Decision) -> Iterator[NotifyAction]:
     """Yield the notification that the gate has closed, is still closed or has reopened, if one is due in this thread."""
     if decision.at < max((one.action.as_of for one in thread.deliveries), default=0):
         return  # a newer decision was already reported
     closed = _is_gate_closed(thread)
-    blocking = view.known(item.scenario for item in decision.items if item.blocks)
+    blocking = context.known(item.scenario for item in decision.items if item.blocks)
     occasion: Occasion = "gate-opened" if decision.open else "gate-blocked"
-    why = view.reason(occasion, blocking or view.known(item.scenario for item in decision.items), _routing_subject(decision))
+    why = context.reason(
+        occasion, blocking or context.known(item.scenario for item in decision.items), _routing_subject(decision)
+    )
     if not why or (decision.open and not closed):
         return
     causes = () if decision.open else _blocking_causes(decision)
-    if closed and not decision.open and not _should_report_again(view, thread, causes):
+    if closed and not decision.open and not _should_report_again(context, thread, causes):
         return
     message = (
-        build_gate_opened_message(view.routing, decision)
+        build_gate_opened_message(context.routing, decision)
         if decision.open
-        else build_gate_blocked_message(view.routing, decision, mention=list_owners(blocking))
+        else build_gate_blocked_message(context.routing, decision, mention=list_owners(blocking))
     )
     yield NotifyAction(
-        key=f"{view.channel.id}/{thread.key}/{thread.turn}.{short_hash(decision.open, causes)}/{occasion}",
-        channel=view.channel.id,
+        key=f"{context.channel.id}/{thread.key}/{thread.turn}.{short_hash(decision.open, causes)}/{occasion}",
+        channel=context.channel.id,
         thread=thread.key,
         occasion=occasion,
         message=message,
         reason=f"{_describe_gate_state(decision, was_closed=closed)}; {why}",
-        at=view.now,
+        at=context.now,
         loud=not decision.open,
         replaces=tuple(one.action.key for one in thread.deliveries if one.state == "pending" and not one.attempts),
         causes=causes,
@@ -201,7 +207,7 @@ def _blocking_causes(decision: Decision) -> tuple[Cause, ...]:
     )
 
 
-def _should_report_again(view: _GateContext, thread: Thread, causes: tuple[Cause, ...]) -> bool:
+def _should_report_again(context: _GateContext, thread: Thread, causes: tuple[Cause, ...]) -> bool:
     """Return whether to notify again about a release gate that is still closed: for a new reason, or as a reminder.
 
     A blocking reason that went away is not reported. A message that the channel rejected counts as unreported, unless a user
@@ -213,17 +219,17 @@ def _should_report_again(view: _GateContext, thread: Thread, causes: tuple[Cause
     for delivery in thread.effective:
         known = known | set(delivery.action.causes) if delivery.action.occasion == "gate-blocked" else set()
     last = thread.last
-    return last is None or not known.issuperset(causes) or view.now >= last.at + view.routing.rules.digest_every.ns
+    return last is None or not known.issuperset(causes) or context.now >= last.at + context.routing.rules.digest_every.ns
 
 
-def _decide_overrides_used(view: _GateContext, decision: Decision) -> Iterator[NotifyAction]:
+def _decide_overrides_used(context: _GateContext, decision: Decision) -> Iterator[NotifyAction]:
     """Yield a notification for each override (approved exception) that the release gate used to let a build pass."""
     for use in decision.overrides if decision.open else ():  # a closed gate has let nothing through
-        why = view.reason("override-used", view.known([use.scenario]), _routing_subject(decision))
+        why = context.reason("override-used", context.known([use.scenario]), _routing_subject(decision))
         if not use.refusal and why:
-            message = build_override_used_message(view.routing, decision, use)
+            message = build_override_used_message(context.routing, decision, use)
             why = f"the override {use.id} was used; {why}"
-            yield _build_override_action(view, (use.id, use.digest), "override-used", message=message, why=why)
+            yield _build_override_action(context, (use.id, use.digest), "override-used", message=message, why=why)
 
 
 def decide_overrides(
@@ -234,13 +240,13 @@ def decide_overrides(
     soon = [one for one in in_force if now < one.expires <= now + routing.rules.expiring_within.ns]
     soon = [one for one in soon if not any(_is_renewal(other, one) for other in in_force)]
     found: list[NotifyAction] = []
-    for view in _iter_contexts(history, routing, now=now) if soon else ():
+    for context in _iter_contexts(history, routing, now=now) if soon else ():
         for entry in soon:
-            if why := view.reason("override-expiring", view.known([entry.scenario]), entry.subject):
+            if why := context.reason("override-expiring", context.known([entry.scenario]), entry.subject):
                 message = build_override_expiring_message(routing, entry, now=now)
                 why = f"the override {entry.id} expires within {routing.rules.expiring_within}; {why}"
                 found.append(
-                    _build_override_action(view, (entry.id, entry.digest), "override-expiring", message=message, why=why)
+                    _build_override_action(context, (entry.id, entry.digest), "override-expiring", message=message, why=why)
                 )
     return _drop_known(found, deliveries)
 
@@ -252,7 +258,7 @@ def _is_renewal(later: Override, earlier: Override) -> bool:
 
 
 def _build_override_action(
-    view: _GateContext, override: tuple[str, str], occasion: Occasion, *, message: Message, why: str
+    context: _GateContext, override: tuple[str, str], occasion: Occasion, *, message: Message, why: str
 ) -> NotifyAction:
     """Build a notification about a release gate override, with a deterministic key so that it is sent only once.
 
@@ -260,11 +266,11 @@ def _build_override_action(
     """
     thread = f"override:{override[0]}"
     return NotifyAction(
-        key=f"{view.channel.id}/{thread}/{override[1][:16]}/{occasion}",
-        channel=view.channel.id,
+        key=f"{context.channel.id}/{thread}/{override[1][:16]}/{occasion}",
+        channel=context.channel.id,
         thread=thread,
         occasion=occasion,
         message=message,
         reason=why,
-        at=view.now,
+        at=context.now,
     )

@@ -88,7 +88,7 @@ HttpResult = Reply | RetryLater | MaybeDelivered | Rejected
 class _RequestState:
     """The progress of one HTTP request, and its response so far. ``refused`` is set if a proxy will never allow it."""
 
-    passage: RequestTrace
+    request_trace: RequestTrace
     reply: Reply | None = None
     refused: Rejected | None = None
 
@@ -130,7 +130,7 @@ class ChannelHttpClient:
                 params=dict(query) if query else None,
                 content=content,
                 headers={**_DEFAULT_HEADERS, **content_type, **self.headers, **(headers or {})},
-                extensions={"trace": progress.passage.trace},
+                extensions={"trace": progress.request_trace.trace},
             )
         except (ValueError, TypeError, httpx2.InvalidURL) as error:
             return Rejected(why=f"the request is invalid: {self.sanitise(str(error))}", hint="check the channel's URL")
@@ -138,7 +138,7 @@ class ChannelHttpClient:
         if progress.refused is not None:
             return progress.refused
         if progress.reply is None:
-            return self._classify_no_response(failure, method=method, sent=progress.passage.begun)
+            return self._classify_no_response(failure, method=method, sent=progress.request_trace.begun)
         reply = progress.reply if not failure else _mark_incomplete(progress.reply, failure)
         return reply if reply.status in allowed or 200 <= reply.status < 300 else self.classify_failure(reply, method=method)
 
@@ -156,10 +156,10 @@ class ChannelHttpClient:
         except TimeoutError:
             return f"no complete response within {self.timeout}"
         except httpx2.ConnectTimeout:
-            through = f" through the proxy {progress.passage.proxy}" if progress.passage.proxy else ""
+            through = f" through the proxy {progress.request_trace.proxy}" if progress.request_trace.proxy else ""
             return f"no connection{through} within {Duration.of_seconds(limit * _CONNECT_SHARE)}"
         except (httpx2.ConnectError, httpx2.ProxyError) as failure:
-            why = progress.passage.describe_failure(failure, self.sanitise(_describe_error(failure)))
+            why = progress.request_trace.describe_failure(failure, self.sanitise(_describe_error(failure)))
             if isinstance(failure, httpx2.ProxyError) and not _is_temporary_proxy_error(failure):
                 progress.refused = Rejected(why=why, hint=PROXY_HINT)
             return why

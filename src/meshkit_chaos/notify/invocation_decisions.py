@@ -58,20 +58,26 @@ def decide_notifications(
     """
     scenarios = sorted(scenarios, key=lambda one: one.scenario)
     past = load_cause_history(invocation, scenarios, history, nightly=routing.nightly)
-    occurred = find_occurrences(past)
+    occurrences = find_occurrences(past)
     night = _collect_night(invocation, scenarios, history, routing, renames=past.renames)
-    before = _load_previous_night(night, history, past.renames) if night is not None else {}
+    previous_night = _load_previous_night(night, history, past.renames) if night is not None else {}
     known = {one.action.key for one in deliveries}
     found: list[NotifyAction] = []
     for channel in routing.channels:
         known_threads = group_threads(deliveries, channel.id, renames=past.renames)
-        view = ChannelContext(
-            routing=routing, channel=channel, threads=known_threads, history=history, past=past, occurrences=occurred, now=now
+        context = ChannelContext(
+            routing=routing,
+            channel=channel,
+            threads=known_threads,
+            history=history,
+            past=past,
+            occurrences=occurrences,
+            now=now,
         )
-        found += _decide_dirty(view, scenarios)
-        found += decide_causes(view)
+        found += _decide_dirty(context, scenarios)
+        found += decide_causes(context)
         if night is not None:
-            found += _decide_summary(view, night, before)
+            found += _decide_summary(context, night, previous_night)
     return tuple(sorted((one for one in found if one.key not in known), key=lambda one: not one.loud))
 
 
@@ -111,19 +117,21 @@ def _collect_night(
     start = end - 24 * 3600 * 10**9
     branch = invocation.subject.get("branch", "")
     invocations = {one.invocation: one for one in history.invocations(since=start, before=end)}
-    own = {
+    night_invocations = {
         name: one
         for name, one in (invocations | {invocation.invocation: invocation}).items()
         if one.subject.get("branch", "") == branch and routing.nightly.items() <= one.subject.items()
     }
     query = ResultQuery(subject={"branch": branch} if branch else {}, since=start, before=end, invalidated=True)
     results = {
-        (one.invocation, one.scenario): one for one in apply_renames(history.results(query), renames) if one.invocation in own
+        (one.invocation, one.scenario): one
+        for one in apply_renames(history.results(query), renames)
+        if one.invocation in night_invocations
     }
     results |= {(one.invocation, one.scenario): one for one in scenarios}
     return NightResults(
         day=day,
-        invocations=tuple(sorted(own.values(), key=lambda one: (one.at, one.invocation))),
+        invocations=tuple(sorted(night_invocations.values(), key=lambda one: (one.at, one.invocation))),
         results=tuple(sorted(results.values(), key=lambda one: (one.at, one.invocation, one.scenario))),
     )
 
@@ -153,32 +161,32 @@ def _load_previous_night(
 
 
 def _decide_summary(
-    view: ChannelContext, night: NightResults, previous: dict[str, tuple[PastScenario, ...]]
+    context: ChannelContext, night: NightResults, previous: dict[str, tuple[PastScenario, ...]]
 ) -> Iterator[NotifyAction]:
     """Yield the nightly summary notification for a channel, if a route sends summaries there."""
-    newest = view.past.invocation
-    topic = RoutedEvent(
+    newest = context.past.invocation
+    event = RoutedEvent(
         occasion="summary", scenarios=night.results, environment_class=_environment_class(night), subject=newest.subject
     )
-    why = explain_route(view.routing, view.channel, topic)
+    why = explain_route(context.routing, context.channel, event)
     if not why:
         return
     branch = newest.subject.get("branch", "")
-    thread = get_thread(summary_thread_key(newest), view.threads)
+    thread = get_thread(summary_thread_key(newest), context.threads)
     verdicts = [(one.invocation, one.verdict) for one in night.invocations]
     state_hash = short_hash(
         verdicts, [(one.invocation, one.scenario, one.verdict, one.counts, one.environment) for one in night.results]
     )
     yield NotifyAction(
-        key=f"{view.channel.id}/{thread.key}/{state_hash}/summary",
-        channel=view.channel.id,
+        key=f"{context.channel.id}/{thread.key}/{state_hash}/summary",
+        channel=context.channel.id,
         thread=thread.key,
         occasion="summary",
         message=build_summary_message(
-            view.routing, night, previous=previous, branch_suffix=format_branch_suffix(view.branch, view.past.nightly)
+            context.routing, night, previous=previous, branch_suffix=format_branch_suffix(context.branch, context.past.nightly)
         ),
         reason=f"nightly run of {night.day}{f', {branch}' if branch else ''}: summary; {why}",
-        at=view.now,
+        at=context.now,
         edits=True,
         replaces=tuple(one.action.key for one in thread.deliveries if one.state == "pending" and not one.attempts),
         invocations=tuple(one.invocation for one in night.invocations),
@@ -191,45 +199,45 @@ def _environment_class(night: NightResults) -> str:
     return next((one.environment_class for one in night.results if one.environment_class), "")
 
 
-def _decide_dirty(view: ChannelContext, scenarios: Sequence[PastScenario]) -> Iterator[NotifyAction]:
+def _decide_dirty(context: ChannelContext, scenarios: Sequence[PastScenario]) -> Iterator[NotifyAction]:
     """Yield notifications about environments that a run left dirty (not restored), and about those that are clean again."""
     classes: dict[str, list[PastScenario]] = {}
     for result in scenarios:
         classes.setdefault(result.environment_class, []).append(result)
-    cluster = view.past.cluster
+    cluster = context.past.cluster
     for name, results in sorted(classes.items()):
         cause = Cause(kind="dirty", environment_class=name, shared=cluster and f"cluster {cluster}")
-        thread = get_thread(cause.key, view.threads)
+        thread = get_thread(cause.key, context.threads)
         dirty = [result for result in results if result.environment == "dirty"]
         clean = [result for result in results if result.environment == "clean"]
-        if dirty and not thread.covers(view.invocation):
-            yield from _decide_left_dirty(view, thread, cause, dirty)
+        if dirty and not thread.covers(context.invocation):
+            yield from _decide_left_dirty(context, thread, cause, dirty)
         elif clean and not dirty and thread.open and max(result.at for result in clean) > thread.failed_at:
-            yield from _decide_clean_again(view, thread, cause, clean[-1])
+            yield from _decide_clean_again(context, thread, cause, clean[-1])
 
 
 def _decide_left_dirty(
-    view: ChannelContext, thread: Thread, cause: Cause, results: Sequence[PastScenario]
+    context: ChannelContext, thread: Thread, cause: Cause, results: Sequence[PastScenario]
 ) -> Iterator[NotifyAction]:
     """Yield the notification that a run left its environment dirty (not restored), or a reminder if already reported."""
     is_reminder = thread.open
-    why = _route_reason(view, "environment-dirty", results)
+    why = _route_reason(context, "environment-dirty", results)
     if not why:
         return
     due = thread.next_due(DIRTY_REMINDER_INTERVAL) if is_reminder else 0
     yield NotifyAction(
-        key=f"{view.channel.id}/{cause.key}/{thread.episode + (not is_reminder)}/"
+        key=f"{context.channel.id}/{cause.key}/{thread.episode + (not is_reminder)}/"
         f"{thread.turn if is_reminder else 0}/environment-dirty",
-        channel=view.channel.id,
+        channel=context.channel.id,
         thread=cause.key,
         occasion="still-failing" if is_reminder else "environment-dirty",
-        message=build_dirty_message(view.routing, cause, results),
+        message=build_dirty_message(context.routing, cause, results),
         reason=f"{cause.words}; {why}",
-        at=view.now,
-        loud=due <= view.now,
-        not_before=due if due > view.now else 0,
+        at=context.now,
+        loud=due <= context.now,
+        not_before=due if due > context.now else 0,
         replaces=tuple(one.key for one in thread.waiting) if is_reminder else (),
-        invocations=(view.invocation,),
+        invocations=(context.invocation,),
         ticket=Ticket(wish="failing", failed_at=max(one.at for one in results), owner=next(iter(list_owners(results)), "")),
         causes=(cause,),
         episode=thread.episode if is_reminder else thread.episode + 1,
@@ -237,34 +245,34 @@ def _decide_left_dirty(
     )
 
 
-def _decide_clean_again(view: ChannelContext, thread: Thread, cause: Cause, result: PastScenario) -> Iterator[NotifyAction]:
+def _decide_clean_again(context: ChannelContext, thread: Thread, cause: Cause, result: PastScenario) -> Iterator[NotifyAction]:
     """Yield the notification that an environment that was left dirty (not restored) is clean again, if it is routed here."""
-    why = _route_reason(view, "recovered", [result]) or _route_reason(view, "environment-dirty", [result])
+    why = _route_reason(context, "recovered", [result]) or _route_reason(context, "environment-dirty", [result])
     if not why:
         return
     yield NotifyAction(
-        key=f"{view.channel.id}/{cause.key}/{thread.episode}/{thread.turn}/recovered",
-        channel=view.channel.id,
+        key=f"{context.channel.id}/{cause.key}/{thread.episode}/{thread.turn}/recovered",
+        channel=context.channel.id,
         thread=cause.key,
         occasion="recovered",
-        message=build_clean_again_message(view.routing, cause, result, reported_at=thread.now[0].action.at),
+        message=build_clean_again_message(context.routing, cause, result, reported_at=thread.now[0].action.at),
         reason=f"{cause.words} before, and clean now; {why}",
-        at=view.now,
+        at=context.now,
         replaces=tuple(one.key for one in thread.waiting),
-        invocations=(view.invocation,),
-        ticket=Ticket(wish="clean", failed_at=thread.failed_at, clean=view.routing.rules.close_after),
+        invocations=(context.invocation,),
+        ticket=Ticket(wish="clean", failed_at=thread.failed_at, clean=context.routing.rules.close_after),
         causes=(cause,),
         episode=thread.episode,
         turn=thread.turn,
     )
 
 
-def _route_reason(view: ChannelContext, occasion: Occasion, results: Sequence[PastScenario]) -> str:
+def _route_reason(context: ChannelContext, occasion: Occasion, results: Sequence[PastScenario]) -> str:
     """Return a sentence that explains why an event about these results is routed to the channel, or "" if it is not."""
-    topic = RoutedEvent(
+    event = RoutedEvent(
         occasion=occasion,
         scenarios=tuple(results),
         environment_class=results[0].environment_class,
-        subject=view.past.invocation.subject,
+        subject=context.past.invocation.subject,
     )
-    return explain_route(view.routing, view.channel, topic)
+    return explain_route(context.routing, context.channel, event)

@@ -124,8 +124,8 @@ class Thread:
 
         All causes of a scenario that are neither a pass nor a fail, such as inconclusive and invalid, count as the same one.
         """
-        alike = self.causes_by_scenario.get((cause.scenario, cause.environment_class), ())
-        return cause in alike or (cause.kind in UNPROVEN_KINDS and any(one.kind in UNPROVEN_KINDS for one in alike))
+        candidates = self.causes_by_scenario.get((cause.scenario, cause.environment_class), ())
+        return cause in candidates or (cause.kind in UNPROVEN_KINDS and any(one.kind in UNPROVEN_KINDS for one in candidates))
 
     def reported_until_after(self, cause: Cause, at: int) -> bool:
         """Return whether an episode reported a failure cause and is still open, or ended after ``at`` (wall-clock ns)."""

@@ -46,25 +46,25 @@ class _NightlyContext:
     def reason(self) -> str:
         """The reason why a missing nightly run is routed to this channel, or "" if no route matches."""
         subjects = ({}, *({"branch": name} for name in self.nightly.branches))
-        topics = (RoutedEvent(occasion="nightly-missing", subject=one | self.nightly.subject) for one in subjects)
-        return next(filter(None, (explain_route(self.routing, self.channel, topic) for topic in topics)), "")
+        events = (RoutedEvent(occasion="nightly-missing", subject=one | self.nightly.subject) for one in subjects)
+        return next(filter(None, (explain_route(self.routing, self.channel, topic) for topic in events)), "")
 
 
 def describe_nightly_status(nightly: Nightly, *, history: HistoryReader, deliveries: Sequence[Delivery], now: int) -> str:
     """Return a sentence that states whether the last scheduled nightly run is missing, and when that was reported."""
-    at = last_due_time(nightly, now=now)
-    arrived = _find_arrived(nightly, at, history, now=now) if at is not None else []
+    scheduled_at = last_due_time(nightly, now=now)
+    arrived = _find_arrived(nightly, scheduled_at, history, now=now) if scheduled_at is not None else []
     silent = missing_clusters(nightly, arrived)
-    if at is None or (arrived and not silent):
+    if scheduled_at is None or (arrived and not silent):
         return "no nightly run is missing"
     where = f" in {format_list(silent)}" if silent else ""
     reports = [one.action for one in deliveries if one.action.causes == (_missing_cause(nightly, partial=bool(silent)),)]
     reported_at = max((one.at for one in reports if one.occasion == "nightly-missing"), default=None)
     ended = max((one.at for one in reports if one.occasion == "recovered"), default=0)
     if reported_at is None or reported_at < ended:
-        return f"the nightly run of {format_utc_minute(at)} is missing{where}"
+        return f"the nightly run of {format_utc_minute(scheduled_at)} is missing{where}"
     return (
-        f"the nightly run of {format_utc_minute(at)} is still missing{where}, first reported on "
+        f"the nightly run of {format_utc_minute(scheduled_at)} is still missing{where}, first reported on "
         f"{format_utc_minute(reported_at)}"
     )
 
@@ -76,19 +76,26 @@ def decide_nightly(
 
     See ``decide_notifications`` for the arguments.
     """
-    at = last_due_time(nightly, now=now)
-    if at is None:
+    scheduled_at = last_due_time(nightly, now=now)
+    if scheduled_at is None:
         return ()
     known = {one.action.key for one in deliveries}
-    arrived = _find_arrived(nightly, at, history, now=now)
+    arrived = _find_arrived(nightly, scheduled_at, history, now=now)
     found: list[NotifyAction] = []
     for channel, partial in product(routing.channels, (False, True) if arrived else (False,)):
         cause, silent = _missing_cause(nightly, partial=partial), missing_clusters(nightly, arrived) if partial else ()
         thread = get_thread(cause.key, group_threads(deliveries, channel.id))
-        view = _NightlyContext(
-            routing=routing, channel=channel, nightly=nightly, thread=thread, cause=cause, at=at, now=now, silent=silent
+        context = _NightlyContext(
+            routing=routing,
+            channel=channel,
+            nightly=nightly,
+            thread=thread,
+            cause=cause,
+            at=scheduled_at,
+            now=now,
+            silent=silent,
         )
-        found += _decide_resumed(view, arrived) if arrived and not silent else _decide_missing(view, history)
+        found += _decide_resumed(context, arrived) if arrived and not silent else _decide_missing(context, history)
     return tuple(one for one in found if one.key not in known)
 
 
@@ -114,55 +121,60 @@ def _missing_cause(nightly: Nightly, *, partial: bool) -> Cause:
     )
 
 
-def _decide_missing(view: _NightlyContext, history: HistoryReader) -> Iterator[NotifyAction]:
-    """Yield the notification or reminder that the nightly run is missing, unless this run was already reported."""
-    if view.thread.failed_at == view.at:
+def _decide_missing(context: _NightlyContext, history: HistoryReader) -> Iterator[NotifyAction]:
+    """Yield the notification or reminder that the nightly run is missing, unless this run was already reported.
+
+    A reminder is never queued in advance, because only the next ``notify watch`` could withdraw it when the runs resume.
+    """
+    thread = context.thread
+    if thread.failed_at == context.at:
         return
-    is_reminder = view.thread.open
-    due = view.thread.next_due(view.routing.rules.digest_every) if is_reminder else 0
-    newest = next((one for one in history.invocations(before=view.at) if view.nightly.counts(one.subject)), None)
+    newest = next((one for one in history.invocations(before=context.at) if context.nightly.counts(one.subject)), None)
+    resumed_since = not context.silent and newest is not None and newest.at > thread.failed_at
+    is_reminder = thread.open and not resumed_since
+    if is_reminder and thread.next_due(context.routing.rules.digest_every) > context.now:
+        return
     message = build_nightly_missing_message(
-        view.routing, view.cause, view.nightly, expected=view.at, newest=newest, silent=view.silent
+        context.routing, context.cause, context.nightly, expected=context.at, newest=newest, silent=context.silent
     )
-    why = f"the nightly run of {format_utc_minute(view.at)} did not report within {view.nightly.grace}"
-    ticket = Ticket(wish="failing", failed_at=view.at)
+    why = f"the nightly run of {format_utc_minute(context.at)} did not report within {context.nightly.grace}"
+    ticket = Ticket(wish="failing", failed_at=context.at)
     occasion: Occasion = "still-failing" if is_reminder else "nightly-missing"
-    yield from _build_routed_action(
-        view, occasion, message=message, why=why, ticket=ticket, not_before=due if due > view.now else 0
-    )
+    yield from _build_routed_action(context, occasion, message=message, why=why, ticket=ticket)
 
 
-def _decide_resumed(view: _NightlyContext, arrived: Sequence[PastInvocation]) -> Iterator[NotifyAction]:
+def _decide_resumed(context: _NightlyContext, arrived: Sequence[PastInvocation]) -> Iterator[NotifyAction]:
     """Yield the notification that the nightly run is reporting again, if it had been reported as missing."""
-    if not view.thread.open:
+    if not context.thread.open:
         return
     newest = max(arrived, key=lambda one: one.at)
-    message = build_nightly_resumed_message(view.routing, view.cause, newest, reported_at=view.thread.now[0].action.at)
-    ticket = Ticket(wish="clean", failed_at=view.thread.failed_at, clean=view.routing.rules.close_after)
-    yield from _build_routed_action(view, "recovered", message=message, why="the nightly run is reporting again", ticket=ticket)
+    message = build_nightly_resumed_message(context.routing, context.cause, newest, reported_at=context.thread.now[0].action.at)
+    ticket = Ticket(wish="clean", failed_at=context.thread.failed_at, clean=context.routing.rules.close_after)
+    yield from _build_routed_action(
+        context, "recovered", message=message, why="the nightly run is reporting again", ticket=ticket
+    )
 
 
 def _build_routed_action(
-    view: _NightlyContext, occasion: Occasion, *, message: Message, why: str, ticket: Ticket, not_before: int = 0
+    context: _NightlyContext, occasion: Occasion, *, message: Message, why: str, ticket: Ticket
 ) -> Iterator[NotifyAction]:
     """Yield a notification in the thread about the missing nightly run, if a route sends it to this channel."""
     begins = occasion == "nightly-missing"
-    episode, turn = (view.thread.episode + 1, 0) if begins else (view.thread.episode, view.thread.turn)
-    if not view.reason:
+    episode, turn = (context.thread.episode + 1, 0) if begins else (context.thread.episode, context.thread.turn)
+    if not context.reason:
         return
     yield NotifyAction(
-        key=f"{view.channel.id}/{view.cause.key}/{episode}/{turn}/{occasion}",
-        channel=view.channel.id,
-        thread=view.cause.key,
+        key=f"{context.channel.id}/{context.cause.key}/{episode}/{turn}/{occasion}",
+        channel=context.channel.id,
+        thread=context.cause.key,
         occasion=occasion,
         message=message,
-        reason=f"{why}; {view.reason}",
-        at=view.now,
+        reason=f"{why}; {context.reason}",
+        at=context.now,
         loud=begins,
-        not_before=not_before,
-        replaces=() if begins else tuple(one.key for one in view.thread.waiting),
+        replaces=tuple(one.key for one in context.thread.waiting),
         ticket=ticket,
-        causes=(view.cause,),
+        causes=(context.cause,),
         episode=episode,
         turn=turn,
     )

@@ -66,8 +66,10 @@ class NightResults:
         if not self.verdicts:
             return "inconclusive"
         invalidated = {one.invocation for one in self.results if not one.counts}
-        own: list[VerdictName] = ["inconclusive" if one.invocation in invalidated else one.verdict for one in self.invocations]
-        return combine_verdicts([*self.verdicts.values(), *own])
+        invocation_verdicts: list[VerdictName] = [
+            "inconclusive" if one.invocation in invalidated else one.verdict for one in self.invocations
+        ]
+        return combine_verdicts([*self.verdicts.values(), *invocation_verdicts])
 
     @property
     def missing_shards(self) -> tuple[str, ...]:

@@ -90,8 +90,8 @@ def load_deliveries(
         query = "SELECT * FROM outbox WHERE state = 'superseded' AND action LIKE :about"
         rows += raw_sql.fetch_rows(connection, query, about=f'%"{invocation}"%')
     since = database_ns(connection) - THREAD_MAX_AGE.ns if since is None else since
-    alive = {row["thread"] for row in rows if row["at"] >= since}
-    return tuple(decode_delivery(row) for row in sorted(rows, key=_ROW_ORDER) if row["thread"] in alive)
+    active_threads = {row["thread"] for row in rows if row["at"] >= since}
+    return tuple(decode_delivery(row) for row in sorted(rows, key=_ROW_ORDER) if row["thread"] in active_threads)
 
 
 def enqueue(connection: Connection, actions: Iterable[NotifyAction]) -> tuple[str, ...]:

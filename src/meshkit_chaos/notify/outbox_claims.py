@@ -206,7 +206,7 @@ class ClaimQueue:
                 error = f"{why}{'; ' if hint else ''}{hint}"
                 return {"state": "dead", "settled_at": now, "error": self._redact(error)}
             case RetryLater(why=why, after=after):
-                return self._updates_for_retry(claim, why, now=now, after=after.ns if after else 0)
+                return self._updates_for_retry(claim, why, now=now, min_delay=after.ns if after else 0)
             case MaybeDelivered(why=why):
                 return self._updates_for_unknown(claim, why, now)
             case NotFound() if claim.proves:
@@ -222,13 +222,13 @@ class ClaimQueue:
                     "error": self._redact(f"{_original_error(claim.delivery.error)}; it cannot be looked up: {why}"),
                 }
 
-    def _updates_for_retry(self, claim: Claim, why: str, *, now: int, after: int = 0) -> dict[str, Any]:
+    def _updates_for_retry(self, claim: Claim, why: str, *, now: int, min_delay: int = 0) -> dict[str, Any]:
         """Return the outbox column values that schedule a retry, or mark the row dead if retries are exhausted."""
         due = max(claim.delivery.action.at, claim.delivery.action.not_before)
         if self._policy.is_exhausted(attempts=claim.delivery.attempts, age=now - due):
             error = f"gave up after {claim.delivery.attempts} attempts: {why}"
             return {"state": "dead", "settled_at": now, "error": self._redact(error)}
-        pause = max(self._policy.backoff_ns(claim.delivery.attempts, self._rng), after)
+        pause = max(self._policy.backoff_ns(claim.delivery.attempts, self._rng), min_delay)
         return {"state": "pending", "not_before": now + pause, "error": self._redact(why)}
 
     def _updates_for_unknown(self, claim: Claim, why: str, now: int) -> dict[str, Any]:

@@ -35,14 +35,14 @@ def admit(used: Sequence[Slot], rate: RateLimit, now: int) -> tuple[Slot, ...] |
     from which a request is allowed.
     """
     live = [slot for slot in used if slot.end > now - rate.per.ns]
-    over = sum(slot.count for slot in live) - rate.count
-    if over < 0:
+    excess = sum(slot.count for slot in live) - rate.count
+    if excess < 0:
         if live and live[-1].end > now:
             return (*live[:-1], structs.replace(live[-1], count=live[-1].count + 1))
         return (*live, Slot(now + max(rate.per.ns // _SLOTS_PER_WINDOW, 1), 1))
     for slot in live:
-        over -= slot.count
-        if over < 0:
+        excess -= slot.count
+        if excess < 0:
             return slot.end + rate.per.ns
     raise AssertionError(f"a rate of {rate.count} lets nothing through")
 

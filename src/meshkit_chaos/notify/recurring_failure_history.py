@@ -130,7 +130,7 @@ def _find_forgotten_renames(past: CauseHistory, history: HistoryReader) -> list[
         ResultQuery(scenarios=tuple(sorted(newest)), subject={"branch": branch} if branch else {}, newest=1)
     )
     reused = {one.scenario for one in later if one.at > newest[one.scenario].at}
-    return [one for was, one in newest.items() if was not in reused]
+    return [one for former_id, one in newest.items() if former_id not in reused]
 
 
 def _query_history(
@@ -151,19 +151,19 @@ def _query_history(
         and is_throwaway_cluster(invocation, history, ResultQuery(scenarios=names, newest=BRANCH_RESULT_LIMIT))
     ):
         cluster = ""
-    here = {"cluster": cluster} if cluster else {}
+    cluster_filter = {"cluster": cluster} if cluster else {}
 
     def query_results(count: int, **subject: str) -> list[PastScenario]:
         """Return the newest ``count`` results of each scenario that have these subject labels."""
-        found = history.results(ResultQuery(scenarios=names, subject=here | subject, newest=count)) if names else ()
+        found = history.results(ResultQuery(scenarios=names, subject=cluster_filter | subject, newest=count)) if names else ()
         return apply_renames(found, renames)
 
     every = query_results(TOTAL_RESULT_LIMIT)
     nights = query_results(BRANCH_RESULT_LIMIT, **nightly) if nightly else []
     on_branch = query_results(BRANCH_RESULT_LIMIT, branch=branch) if branch else every
-    own = query_results(BRANCH_RESULT_LIMIT, **{**nightly, "branch": branch}) if nightly and branch else []
+    branch_nightly = query_results(BRANCH_RESULT_LIMIT, **{**nightly, "branch": branch}) if nightly and branch else []
     counting = tuple(one for one in results if one.counts)
-    known = {branch_of(one) for one in (*every, *nights, *own) if _is_nightly(one, nightly)}
+    known = {branch_of(one) for one in (*every, *nights, *branch_nightly) if _is_nightly(one, nightly)}
     return CauseHistory(
         invocation=invocation,
         results=counting,
@@ -171,7 +171,9 @@ def _query_history(
         kept=frozenset(known | ({branch} if _is_nightly(invocation, nightly) else set())),
         renames=renames,
         cluster=cluster,
-        line=_group_by_scenario((one for one in (*on_branch, *own) if branch_of(one) == branch), invocation, counting),
+        line=_group_by_scenario(
+            (one for one in (*on_branch, *branch_nightly) if branch_of(one) == branch), invocation, counting
+        ),
         every=_group_by_scenario((*every, *nights), invocation, counting),
     )
 
@@ -204,14 +206,14 @@ def branch_of(result: PastScenario) -> str:
 
 
 def _group_by_scenario(
-    stored: Iterable[PastScenario], invocation: PastInvocation, own: Sequence[PastScenario]
+    stored: Iterable[PastScenario], invocation: PastInvocation, current: Sequence[PastScenario]
 ) -> dict[tuple[str, str], tuple[PastScenario, ...]]:
     """Group results by scenario and environment class, newest first.
 
     ``current`` holds the results of ``invocation``, and replaces any ``stored`` results of that invocation.
     """
     unique = {(result.invocation, result.scenario): result for result in stored if result.invocation != invocation.invocation}
-    unique |= {(result.invocation, result.scenario): result for result in own}
+    unique |= {(result.invocation, result.scenario): result for result in current}
     groups: dict[tuple[str, str], list[PastScenario]] = {}
     for result in sorted(unique.values(), key=lambda result: (result.at, result.invocation), reverse=True):
         groups.setdefault((result.scenario, result.environment_class), []).append(result)
@@ -272,9 +274,9 @@ def _is_already_fixed(series: Sequence[PastScenario], result: PastScenario, caus
     return clears_cause(next(one for one in earlier if one.subject.get("commit") == commits[-1]), cause)
 
 
-def _is_newer(result: PastScenario, than: PastScenario) -> bool:
+def _is_newer(result: PastScenario, other: PastScenario) -> bool:
     """Return whether a result is newer than another. The invocation id breaks ties."""
-    return (result.at, result.invocation) > (than.at, than.invocation)
+    return (result.at, result.invocation) > (other.at, other.invocation)
 
 
 def _count_unproven_streak(series: Sequence[PastScenario], result: PastScenario) -> int:
@@ -307,8 +309,8 @@ def has_cause(result: PastScenario, cause: Cause) -> bool:
 
     All kinds of result that are neither a pass nor a fail, such as inconclusive and invalid, count as the same failure.
     """
-    shown = causes_of(result)
-    return cause in shown or (cause.kind in UNPROVEN_KINDS and any(one.kind in UNPROVEN_KINDS for one in shown))
+    causes = causes_of(result)
+    return cause in causes or (cause.kind in UNPROVEN_KINDS and any(one.kind in UNPROVEN_KINDS for one in causes))
 
 
 def count_clean_streak(past: CauseHistory, causes: Sequence[Cause], branch: str) -> int:
@@ -319,7 +321,7 @@ def count_clean_streak(past: CauseHistory, causes: Sequence[Cause], branch: str)
     none, by those of other branches that are not release branches. A result that is neither a pass nor a fail ends the streak,
     as a failure does.
     """
-    return min((_count_clean_streak_of(past, member, branch) for member in causes), default=0)
+    return min((_count_clean_streak_of(past, cause, branch) for cause in causes), default=0)
 
 
 def _count_clean_streak_of(past: CauseHistory, cause: Cause, branch: str) -> int:
@@ -421,8 +423,10 @@ def _filter_same_file(results: Sequence[PastScenario], result: PastScenario) -> 
 
     Two files define different scenarios if both ran at the same commit, so the results of a file that was moved are kept.
     """
-    own = {one.subject.get("commit") for one in (result, *results) if _scenario_file(one) == _scenario_file(result)} - {None}
-    others = {_scenario_file(one) for one in results if one.subject.get("commit") in own} - {_scenario_file(result), ""}
+    commits = {one.subject.get("commit") for one in (result, *results) if _scenario_file(one) == _scenario_file(result)} - {
+        None
+    }
+    others = {_scenario_file(one) for one in results if one.subject.get("commit") in commits} - {_scenario_file(result), ""}
     return [one for one in results if _scenario_file(one) not in others] if _scenario_file(result) else results
 
 

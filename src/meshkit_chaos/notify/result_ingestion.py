@@ -102,11 +102,13 @@ def ingest_and_enqueue(
     found: list[EnqueueResult] = []
 
     def enqueue_in_transaction(
-        connection: Connection, invocation: PastInvocation, scenarios: tuple[PastScenario, ...], how: ImportStatus
+        connection: Connection, invocation: PastInvocation, scenarios: tuple[PastScenario, ...], status: ImportStatus
     ) -> None:
         """Enqueue the invocation's notifications in the transaction that stores its results."""
         decider = decide(invocation, scenarios)
-        found[:] = [decide_and_enqueue(connection, decider, area=history.key_area, invocation=invocation, is_new=how == "new")]
+        found[:] = [
+            decide_and_enqueue(connection, decider, area=history.key_area, invocation=invocation, is_new=status == "new")
+        ]
 
     added = history.add(results_dir, documents=documents, hook=enqueue_in_transaction)
     return added, found[0] if found else history.database.retry(enqueue_for_stored, history, added.invocation, decide)

@@ -76,5 +76,5 @@ def _explain_event(
 ) -> ExplainedEvent:
     """Match every route against one event. ``quiet`` explains why the event gets no message, if it gets none."""
     env_class = next((one.environment_class for one in scenarios if one.environment_class), "")
-    topic = RoutedEvent(occasion=occasion, scenarios=scenarios, environment_class=env_class, subject=invocation.subject)
-    return ExplainedEvent(what=description, occasion=occasion, matches=match_routes(routing, topic), quiet=quiet)
+    event = RoutedEvent(occasion=occasion, scenarios=scenarios, environment_class=env_class, subject=invocation.subject)
+    return ExplainedEvent(what=description, occasion=occasion, matches=match_routes(routing, event), quiet=quiet)

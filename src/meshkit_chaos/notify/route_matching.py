@@ -81,12 +81,12 @@ def _find_mismatches(route: Route, event: RoutedEvent) -> Iterator[str]:
             yield f"{key} is {value}, not {pattern}"
     if route.environment_class and not fnmatchcase(event.environment_class, route.environment_class):
         yield f"the environment class is {event.environment_class or 'unknown'}, not {route.environment_class}"
-    conditions = [(what, holds) for what, wanted, holds in _scenario_conditions(route) if wanted]
+    conditions = [(description, holds) for description, wanted, holds in _scenario_conditions(route) if wanted]
     if conditions and not event.scenarios:
         yield f"the event has no scenario, and the route requires {conditions[0][0]}"
-    for what, holds in conditions:
+    for description, holds in conditions:
         if not any(holds(one) for one in event.scenarios):
-            yield f"no scenario in the event has {what}"
+            yield f"no scenario in the event has {description}"
     if not any(all(holds(one) for _, holds in conditions) for one in event.scenarios) and event.scenarios:
         yield "no scenario in the event meets all conditions of the route"
 
@@ -146,8 +146,8 @@ def _describe_match(route: Route, event: RoutedEvent) -> Iterator[str]:
     """Yield a phrase for each attribute by which an event matched a route, such as its severity or owner."""
     fitting = [one for one in event.scenarios if all(holds(one) for _, wanted, holds in _scenario_conditions(route) if wanted)]
     if route.severity and fitting:
-        heaviest = max(fitting, key=lambda one: severity_rank(one.severity)).severity
-        yield f"severity {heaviest} ≥ {route.severity}"
+        highest = max(fitting, key=lambda one: severity_rank(one.severity)).severity
+        yield f"severity {highest} ≥ {route.severity}"
     if route.owners and fitting:
         yield f"owner {', '.join(sorted({one.owner for one in fitting}))}"
     if route.modules and fitting:

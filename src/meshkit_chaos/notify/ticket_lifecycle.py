@@ -24,7 +24,7 @@ class TrackerTicket(Struct, frozen=True, kw_only=True):
 
     ``order`` increases with creation time, and times are wall-clock ns. ``refused``: it was closed as "won't fix", "not
     planned" or similar. ``duplicate``: it was closed as a duplicate. ``marked``: it carries the key by which we recognise our
-    own tickets. ``said``: its description. ``author``: the account that opened it.
+    own tickets. ``description``: its description. ``author``: the account that opened it.
     """
 
     reference: str
@@ -35,7 +35,7 @@ class TrackerTicket(Struct, frozen=True, kw_only=True):
     refused: bool = False
     duplicate: bool = False
     marked: bool = True
-    said: str = ""
+    description: str = ""
     author: str = ""
 
 

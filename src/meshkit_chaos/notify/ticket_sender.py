@@ -328,7 +328,7 @@ def _tracker_location(url: str) -> str:
 def _find_opened_by(action: NotifyAction, tickets: Iterable[TrackerTicket]) -> TrackerTicket | None:
     """Return the oldest ticket whose description this notification wrote, or None."""
     key = delivery_key(action)
-    return min((one for one in tickets if has_delivery_marker(one.said, key)), key=lambda one: one.order, default=None)
+    return min((one for one in tickets if has_delivery_marker(one.description, key)), key=lambda one: one.order, default=None)
 
 
 def _adjust_for_partial(done: list[str], outcome: RetryLater | MaybeDelivered | Rejected) -> SendOutcome:

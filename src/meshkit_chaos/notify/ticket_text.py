@@ -118,8 +118,8 @@ def build_description(action: NotifyAction, step: TicketStep, owner: TrackerOwne
             1, _paragraph(TextSpan(text="This failure was resolved before: "), _ticket_link(step.earlier), TextSpan(text="."))
         )
     if owner.name:
-        who = TextSpan(text=_clip_span(owner.name), mention=owner.mention)
-        blocks.append(_paragraph(TextSpan(text="Owner: "), who, needed=True))
+        owner_span = TextSpan(text=_clip_span(owner.name), mention=owner.mention)
+        blocks.append(_paragraph(TextSpan(text="Owner: "), owner_span, needed=True))
     why = (
         f"Why this ticket was opened: {_clip_span(action.reason).rstrip('.')}. Updates are added as comments, and the "
         "ticket is "

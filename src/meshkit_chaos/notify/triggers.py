@@ -102,9 +102,9 @@ def resolve_invocation(history: History, name: str) -> str:
 
 def enqueue(history: History, decide: Decider) -> EnqueueResult:
     """Call ``decide`` and put the notifications that it returns in the outbox, retrying if the database is unavailable."""
-    from meshkit_chaos.notify.result_ingestion import enqueue_notifications as tell  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.notify.result_ingestion import enqueue_notifications as enqueue_decided  # noqa: PLC0415  # start-up time
 
-    return history.database.retry(tell, history, decide)
+    return history.database.retry(enqueue_decided, history, decide)
 
 
 def enqueue_notifications(

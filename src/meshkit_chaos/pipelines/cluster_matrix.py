@@ -84,18 +84,18 @@ def _lint_clusters(clusters: list[ClusterText], platform: str | None, *, at: Loc
     files = {name for cluster in clusters for name in cluster.secret_files or ()}
     lines: dict[str, int] = {}
     for number, cluster in enumerate(clusters):
-        here = at.child(number)
+        location = at.child(number)
         if cluster.id in lines:
-            here.child("id").report(
+            location.child("id").report(
                 "MC110", f"the cluster {cluster.id} is already defined on line {lines[cluster.id]}", hint="rename one"
             )
-        lines.setdefault(cluster.id, here.line)
+        lines.setdefault(cluster.id, location.line)
         if not is_repository_path(cluster.environment):
             message = f"{cluster.environment!r} is not a plain path inside the repository"
-            here.child("environment").report("MC014", message, hint="use only letters, digits, `_`, `-`, `.` and `/`")
-        _lint_runner(cluster.runs_on or [], platform, at=here.child("runs_on"))
-        _lint_secrets(cluster.secrets or [], files=files, at=here.child("secrets"))
-        _lint_secrets(cluster.secret_files or [], files=set(), at=here.child("secret_files"))
+            location.child("environment").report("MC014", message, hint="use only letters, digits, `_`, `-`, `.` and `/`")
+        _lint_runner(cluster.runs_on or [], platform, at=location.child("runs_on"))
+        _lint_secrets(cluster.secrets or [], files=files, at=location.child("secrets"))
+        _lint_secrets(cluster.secret_files or [], files=set(), at=location.child("secret_files"))
 
 
 def _lint_runner(labels: list[str], platform: str | None, *, at: Location) -> None:

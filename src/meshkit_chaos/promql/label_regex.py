@@ -51,7 +51,7 @@ class Pattern:
             if rest.startswith("$"):
                 out, rest = out + "$", rest[1:]
                 continue
-            name, after = _reference(rest)
+            name, after = _split_group_reference(rest)
             if not name:
                 out += "$"
                 continue
@@ -71,7 +71,7 @@ def _encode(text: str) -> bytes:
     return text.encode(errors="replace")  # RE2 would raise an error for a lone surrogate
 
 
-def _reference(text: str) -> tuple[str, str]:
+def _split_group_reference(text: str) -> tuple[str, str]:
     """Split the text after a ``$`` in a regex replacement template into a capture group's name and the rest.
 
     The name may be in braces. An empty name means that the ``$`` refers to no group.

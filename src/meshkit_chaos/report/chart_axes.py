@@ -44,13 +44,13 @@ class TimeAxis:
         if self.end <= self.start:
             object.__setattr__(self, "end", self.start + 10**9)
 
-    def at(self, t: int) -> float:
+    def at(self, time: int) -> float:
         """Return the position of a time on the axis in percent, clamped to 0–100."""
-        return 100.0 * (min(max(t, self.start), self.end) - self.start) / (self.end - self.start)
+        return 100.0 * (min(max(time, self.start), self.end) - self.start) / (self.end - self.start)
 
-    def contains(self, t: int) -> bool:
+    def contains(self, time: int) -> bool:
         """Return whether a time is within the axis."""
-        return self.start <= t <= self.end
+        return self.start <= time <= self.end
 
     def ticks(self, max_parts: int = 8) -> tuple[tuple[int, str], ...]:
         """Return the times of the axis ticks, at round numbers of seconds from zero, with their labels."""

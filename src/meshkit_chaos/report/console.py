@@ -26,8 +26,8 @@ from meshkit_chaos.report.wording import (
     count_verdicts,
     describe_environment_state,
     describe_exit_code,
-    format_interval,
     format_limit,
+    format_measurement,
     format_subject,
     was_simulated,
     was_torn_down,
@@ -62,11 +62,11 @@ class ProgressFormatter:
             self._started_at = entry.t
         if isinstance(entry.event, ev.RunStarted):
             self._roles, self._quiet = describe_targets(entry.event.plan), entry.event.plan.quiet
-        told = describe_event(entry.event, roles_by_node=self._roles, quiet=self._quiet)
-        if told.weight not in ("main", "alarm"):
+        description = describe_event(entry.event, roles_by_node=self._roles, quiet=self._quiet)
+        if description.weight not in ("main", "alarm"):
             return None
-        sign = "!" if told.weight == "alarm" else " "
-        return f"{(entry.t - self._started_at) / 1e9:6.1f}s {sign} {told.word:<10} {told.text}".rstrip()
+        sign = "!" if description.weight == "alarm" else " "
+        return f"{(entry.t - self._started_at) / 1e9:6.1f}s {sign} {description.word:<10} {description.text}".rstrip()
 
 
 def format_verdict_table(
@@ -108,8 +108,8 @@ def _format_suggested_scenario(invocation: InvocationVerdict, *, width: int) -> 
     snippet = next((hint.partition(FAULT_FREE_HINT)[2] for hint in hints if FAULT_FREE_HINT in hint), "")
     if not snippet:
         return []
-    first, *more = _wrap(one_line(snippet), width=width, indent=" " * 6)
-    return ["", *_wrap(FAULT_FREE_HINT.strip(), width=width, indent="  "), first[2:], *more]
+    first, *rest = _wrap(one_line(snippet), width=width, indent=" " * 6)
+    return ["", *_wrap(FAULT_FREE_HINT.strip(), width=width, indent="  "), first[2:], *rest]
 
 
 def _format_headline(invocation: InvocationVerdict) -> str:
@@ -129,10 +129,10 @@ def _build_row(repetition: Repetition, *, invocation: InvocationVerdict) -> _Row
     """Return a scenario's cells for the verdict table: verdict, label, name, measured time, reason and hint."""
     runs = tuple(run for run in invocation.runs if run.scenario == repetition.scenario)
     chosen = find_key_measurement(repetition, runs)
-    took = f"{format_interval(chosen.measured)} (limit {format_limit(chosen.measured)})" if chosen else ""
-    word = VERDICT_LABELS[repetition.verdict].lower() + (" (flaky)" if repetition.flaky else "")
-    why, hint = one_line(explain_scenario_verdict(repetition, runs)), one_line(find_scenario_hint(repetition, runs))
-    return repetition.verdict, word, one_line(repetition.scenario), took, why, hint
+    measured = f"{format_measurement(chosen.measured)} (limit {format_limit(chosen.measured)})" if chosen else ""
+    label = VERDICT_LABELS[repetition.verdict].lower() + (" (flaky)" if repetition.flaky else "")
+    reason, hint = one_line(explain_scenario_verdict(repetition, runs)), one_line(find_scenario_hint(repetition, runs))
+    return repetition.verdict, label, one_line(repetition.scenario), measured, reason, hint
 
 
 def _format_table(rows: Iterable[_Row], *, width: int, colour: bool) -> list[str]:

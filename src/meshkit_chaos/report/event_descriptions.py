@@ -306,11 +306,11 @@ def describe_event(
     return EventDescription(one_line(line.word), one_line(line.text), line.weight)
 
 
-def format_offset_fixed(t: int, zero: int) -> str:
+def format_offset_fixed(time: int, zero: int) -> str:
     """Format a time relative to ``zero`` (both in ns) with three decimals, for aligned columns: ``+1.620 s``."""
-    return f"{(t - zero) / 1e9:+.3f} s".replace("-", "−")
+    return f"{(time - zero) / 1e9:+.3f} s".replace("-", "−")
 
 
-def format_offset(t: int, zero: int) -> str:
+def format_offset(time: int, zero: int) -> str:
     """Format a time relative to ``zero`` (both in ns) as a signed duration: ``+1.62 s``, ``−5 s``."""
-    return ("+" if t > zero else "") + format_span(t - zero)
+    return ("+" if time > zero else "") + format_span(time - zero)

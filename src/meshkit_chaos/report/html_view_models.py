@@ -26,8 +26,8 @@ from meshkit_chaos.report.wording import (
     URGENCY,
     describe_environment_state,
     explain_run_verdict,
-    format_interval,
     format_limit,
+    format_measurement,
     format_number,
     format_repro_command,
     format_span,
@@ -171,7 +171,7 @@ def _build_objective_row(name: str, *, repetition: Repetition, findings: list[Fi
         name=one_line(name),
         verdict=verdict,
         bar=draw_interval_bar(measured) if measured else None,
-        took=format_interval(shown) if shown else _format_bad_share(worst),
+        took=format_measurement(shown) if shown else _format_bad_share(worst),
         limit=format_limit(shown) if shown else "",
     )
 
@@ -264,7 +264,10 @@ def _describe_measurement(measured: Measurement, *, started_at: int) -> tuple[st
     They give its interval and resolution, the first bad sample, how often the indicator turned bad again, its overshoot, and
     the total bad time.
     """
-    facts = [f"{format_interval(measured)} (limit {format_limit(measured)})", f"resolution {format_span(measured.resolution)}"]
+    facts = [
+        f"{format_measurement(measured)} (limit {format_limit(measured)})",
+        f"resolution {format_span(measured.resolution)}",
+    ]
     if measured.onset is not None:
         after = measured.onset - started_at
         facts.append(
@@ -351,9 +354,9 @@ def _build_run_facts(run: RunReport) -> tuple[tuple[str, str], ...]:
         ("tool", f"meshkit-chaos {verdict.tool}" if verdict.tool else "not recorded"),
     ]
     if started:
-        described = started.plan.environment
+        environment = started.plan.environment
         facts += [
-            ("environment", f"{described.name} ({described.kind}), {described.path}, {described.digest}"),
+            ("environment", f"{environment.name} ({environment.kind}), {environment.path}, {environment.digest}"),
             ("platform", f"Python {started.python}, {started.platform}"),
             ("sampled every", str(started.plan.round_every)),
         ]

@@ -60,17 +60,17 @@ def draw_indicator(
     """Draw an indicator's values over time as SVG, with measured objectives. ``windows``: when a fault was active."""
     top = len(marks) * _ROW_HEIGHT + 6
     bottom = top + _BODY_HEIGHT
-    runs = split_step_segments(downsample(plot.points, axis))
-    values = tuple(value for run in runs for _, value in run)
+    segments = split_step_segments(downsample(plot.points, axis))
+    values = tuple(value for run in segments for _, value in run)
     scale = fit_value_axis((*values, *_threshold_bounds(plot.band)), top=top, bottom=bottom)
     shades = simplify_periods(find_state_periods(plot.points), axis)
     return svg.drawing(
         *(_draw_fault_shade(axis, window, top=top, bottom=bottom) for window in windows),
         *_draw_grid(axis, scale),
         *_draw_threshold(plot.band, scale),
-        *(_draw_state_shade(axis, stretch, top=top, bottom=bottom) for stretch in shades if stretch.state != "good"),
-        _draw_step_line(runs, axis=axis, scale=scale),
-        *(_draw_ribbon(axis, stretch, y=bottom + 4) for stretch in shades),
+        *(_draw_state_shade(axis, period, top=top, bottom=bottom) for period in shades if period.state != "good"),
+        _draw_step_line(segments, axis=axis, scale=scale),
+        *(_draw_ribbon(axis, period, y=bottom + 4) for period in shades),
         *(part for row, mark in enumerate(marks) for part in _draw_objective(axis, mark, row=row, bottom=bottom)),
         *draw_time_labels(axis, y=bottom + _RIBBON_HEIGHT + 16),
         *(() if shades else _draw_no_data((top + bottom) / 2)),
@@ -84,9 +84,9 @@ def describe_plot(plot: Plot, *, axis: TimeAxis) -> str:
     """Return the alternative text of an indicator's chart, which lists the periods in which it was not good."""
     periods = find_state_periods(plot.points)
     parts = [
-        f"{stretch.state} from {format_offset(stretch.start, axis.zero)} to {format_offset(stretch.end, axis.zero)}"
-        for stretch in periods
-        if stretch.state != "good"
+        f"{period.state} from {format_offset(period.start, axis.zero)} to {format_offset(period.end, axis.zero)}"
+        for period in periods
+        if period.state != "good"
     ]
     shown = "; ".join(parts[:6]) + (f"; and {len(parts) - 6} more periods" if len(parts) > 6 else "")
     state = shown or ("good throughout" if periods else "no data")

@@ -25,8 +25,8 @@ from meshkit_chaos.report.wording import (
     OUTCOME_LABELS,
     VERDICT_MEANINGS,
     explain_run_verdict,
-    format_interval,
     format_limit,
+    format_measurement,
     format_subject,
 )
 from meshkit_chaos.text_formatting import format_count
@@ -82,7 +82,7 @@ def junit_xml(invocation: InvocationVerdict, *, durations: Mapping[str, float] |
 def _all_scenarios(invocation: InvocationVerdict) -> tuple[Repetition, ...]:
     """Return the results of all scheduled scenarios, plus any other scenario that has a run, so that no result is lost."""
     known = {repetition.scenario for repetition in invocation.scenarios}
-    strays = {run.scenario: run for run in invocation.runs if run.scenario not in known}
+    unlisted_runs = {run.scenario: run for run in invocation.runs if run.scenario not in known}
     unannounced = tuple(
         Repetition(
             scenario=run.scenario,
@@ -91,7 +91,7 @@ def _all_scenarios(invocation: InvocationVerdict) -> tuple[Repetition, ...]:
             sentence="this scenario has a result, but is not listed in the invocation's log",
             runs=(run.run,),
         )
-        for run in strays.values()
+        for run in unlisted_runs.values()
     )
     return (*invocation.scenarios, *unannounced)
 
@@ -229,9 +229,9 @@ def _finding_case(name: str, *, repetition: Repetition, findings: list[tuple[Ver
     The verdict comes from the scenario's rules for repeated runs if they cover the finding, and is otherwise the worst of the
     runs.
     """
-    own = worst_verdict(finding.verdict for _, finding in findings)
+    worst = worst_verdict(finding.verdict for _, finding in findings)
     about, identity = findings[0][1].about, findings[0][1].id
-    combined = repetition.objectives.get(identity, own) if about == "objective" else own
+    combined = repetition.objectives.get(identity, worst) if about == "objective" else worst
     if repetition.verdict == "pass" and about != "objective":
         combined = "pass"  # the repeat rules allow these; the details still list them
     sentence = next((f.sentence for _, f in findings if f.verdict == combined), "")
@@ -251,7 +251,7 @@ def _format_tally(findings: list[tuple[Verdict, Finding]]) -> str:
 
 def _repeat_line(run: Verdict, finding: Finding) -> str:
     """Format the result of one objective or check in one run as a line, with its measurement, hint and evidence."""
-    measured = f" [{format_interval(finding.measured)}, limit {format_limit(finding.measured)}]" if finding.measured else ""
+    measured = f" [{format_measurement(finding.measured)}, limit {format_limit(finding.measured)}]" if finding.measured else ""
     evidence = f" evidence: journal entries {', '.join(map(str, finding.evidence))}" if finding.evidence else ""
     hint = f" hint: {finding.hint}" if finding.hint else ""
     return one_line(f"repeat {run.repeat} (run {run.run}): {finding.verdict}{measured}: {finding.sentence}{hint}{evidence}")
@@ -259,8 +259,8 @@ def _repeat_line(run: Verdict, finding: Finding) -> str:
 
 def _missing_run_cases(repetition: Repetition, runs: tuple[Verdict, ...]) -> tuple[_Case, ...]:
     """Return a JUnit error case if any scheduled run of the scenario has no result."""
-    have = {run.run for run in runs}
-    missing = [name for name in repetition.runs if name not in have]
+    finished = {run.run for run in runs}
+    missing = [name for name in repetition.runs if name not in finished]
     if not missing:
         return ()
     headline = f"{format_count(len(missing), 'scheduled run')} without a result: {', '.join(missing)}"

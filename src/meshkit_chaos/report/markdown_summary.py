@@ -23,8 +23,8 @@ from meshkit_chaos.report.wording import (
     counting_findings,
     describe_environment_state,
     describe_exit_code,
-    format_interval,
     format_limit,
+    format_measurement,
     format_repro_command,
     was_simulated,
     was_torn_down,
@@ -121,7 +121,7 @@ def _table_row(repetition: Repetition, runs: tuple[Verdict, ...]) -> str:
     cells = (
         f"**{_escape_cell(repetition.title)}** {markdown_code(truncate(one_line(repetition.scenario), 80))}",
         f"{VERDICT_SYMBOLS[repetition.verdict]} {VERDICT_LABELS[repetition.verdict].lower()}{flaky}",
-        (format_interval(chosen.measured) + (f" (worst of {chosen.of})" if chosen.of > 1 else ""))
+        (format_measurement(chosen.measured) + (f" (worst of {chosen.of})" if chosen.of > 1 else ""))
         if chosen
         else "not measured",
         format_limit(chosen.measured) if chosen else "–",

@@ -17,7 +17,7 @@ from meshkit_chaos.report.indicator_plot import PlotMark, draw_indicator
 from meshkit_chaos.report.report_data import Plot, RunReport
 from meshkit_chaos.report.run_timeline import draw_timeline
 from meshkit_chaos.report.text_escaping import one_line
-from meshkit_chaos.report.wording import format_interval, format_limit, format_span
+from meshkit_chaos.report.wording import format_limit, format_measurement, format_span
 from meshkit_chaos.report.zoom_ranges import ZoomRange, find_zoom_ranges
 
 _CLOSE_UP_SHARE: Final = 0.05  # of the axis; shorter recoveries get a close-up
@@ -129,11 +129,11 @@ def find_trigger_times(record: Record, finding: Finding) -> tuple[int, int]:
     ``finding`` is the objective's result. If there is no such action, both times are the start of the measured period.
     """
     objectives = record.started.plan.scenario.objectives if record.started else ()
-    acts = next((find_origins(record, objective, objectives) for objective in objectives if objective.id == finding.id), ())
-    known = [act for act in acts if not isinstance(act, str)]
+    origins = next((find_origins(record, objective, objectives) for objective in objectives if objective.id == finding.id), ())
+    known = [origin for origin in origins if not isinstance(origin, str)]
     if known:
-        act = next((one for one in known if one.seqs == finding.evidence), known[0])
-        return act.begun, act.acknowledged
+        origin = next((one for one in known if one.seqs == finding.evidence), known[0])
+        return origin.begun, origin.acknowledged
     opened = finding.measured.window[0] if finding.measured else 0
     return opened, opened
 
@@ -154,6 +154,6 @@ def _build_mark(finding: Finding, measured: Measurement, *, trigger: tuple[int, 
         lo=lo,
         hi=None if hi is None else max(hi, lo),
         limit_ns=measured.limit,
-        text=format_interval(measured),
+        text=format_measurement(measured),
         limit=format_limit(measured),
     )

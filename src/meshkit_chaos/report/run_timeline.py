@@ -13,7 +13,7 @@ from meshkit_chaos.report import svg
 from meshkit_chaos.report.chart_axes import TimeAxis
 from meshkit_chaos.report.event_descriptions import format_members, format_offset
 from meshkit_chaos.report.indicator_plot import draw_time_labels
-from meshkit_chaos.report.wording import format_interval, format_limit, format_span
+from meshkit_chaos.report.wording import format_limit, format_measurement, format_span
 
 _PHASE_ROW_HEIGHT: Final = 24
 _LANE_HEIGHT: Final = 38
@@ -86,9 +86,9 @@ def _draw_fault_lane(window: FaultWindow, *, axis: TimeAxis, y: float, role: str
     reverted.
     """
     injected = window.injected if window.injected is not None else window.intended
-    back = window.revert_intended if window.revert_intended is not None else window.reverted
+    revert_start = window.revert_intended if window.revert_intended is not None else window.reverted
     end = window.reverted if window.reverted is not None else axis.end
-    solid_end = back if back is not None else end
+    solid_end = revert_start if revert_start is not None else end
     parts = [
         _draw_fault_segment(axis, window.intended, injected, y=y, class_="fault moving", title="being injected"),
         _draw_fault_segment(axis, injected, solid_end, y=y, class_="fault", title="active"),
@@ -127,7 +127,7 @@ def draw_interval_bar(measured: Sequence[tuple[Measurement, VerdictName]]) -> Ma
         blocks.append(svg.rect(lo, max(hi - lo, 1.5), y=4, height=10, class_=f"mark {verdict} block"))
     x = 100 * due / full
     words = "; ".join(
-        f"{format_interval(measurement)} against a limit of {format_limit(measurement)}: {verdict}"
+        f"{format_measurement(measurement)} against a limit of {format_limit(measurement)}: {verdict}"
         for measurement, verdict in measured
     )
     return svg.drawing(

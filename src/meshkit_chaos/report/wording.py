@@ -25,8 +25,7 @@ from meshkit_chaos.judge.verdict import (
 )
 from meshkit_chaos.report.text_escaping import escape_unprintable, one_line
 from meshkit_chaos.slo import Duration
-from meshkit_chaos.text_formatting import format_count, format_duration, format_lower_bound
-from meshkit_chaos.text_formatting import format_interval as say_between
+from meshkit_chaos.text_formatting import format_count, format_duration, format_interval, format_lower_bound
 
 VERDICT_LABELS: Final[dict[VerdictName, str]] = {
     "pass": "Pass",
@@ -113,12 +112,12 @@ def format_span(ns: int) -> str:
     return format_duration(ns).replace("-", "−")
 
 
-def format_interval(measured: Measurement) -> str:
+def format_measurement(measured: Measurement) -> str:
     """Format a measured time as ``1.42–1.63 s``, rounded outward, or as ``> 3.2 s`` if no recovery was seen.
 
     ``0 s`` means that the indicator was already good again.
     """
-    return f"> {format_lower_bound(measured.lo)}" if measured.hi is None else say_between(measured.lo, measured.hi)
+    return f"> {format_lower_bound(measured.lo)}" if measured.hi is None else format_interval(measured.lo, measured.hi)
 
 
 def format_limit(measured: Measurement) -> str:
@@ -128,8 +127,8 @@ def format_limit(measured: Measurement) -> str:
 
 def counting_findings(verdict: Verdict) -> tuple[Finding, ...]:
     """Return the findings that affect a run's verdict, the most urgent first, and objectives first among equals."""
-    counting = (finding for finding in verdict.findings if not finding.informational)
-    return tuple(sorted(counting, key=lambda finding: (URGENCY[finding.verdict], finding.about != "objective")))
+    relevant = (finding for finding in verdict.findings if not finding.informational)
+    return tuple(sorted(relevant, key=lambda finding: (URGENCY[finding.verdict], finding.about != "objective")))
 
 
 def _deciding_findings(verdict: Verdict) -> list[Finding]:

@@ -51,7 +51,7 @@ class ActiveInjections:
         ``revision`` is the value of this object's change counter when the observation began. Members that a fault action
         changed since then are ignored.
         """
-        changing = {*self._changing, *(member for member, at in self._changed_at.items() if at > revision)}
+        changing = {*self._changing, *(member for member, changed_at in self._changed_at.items() if changed_at > revision)}
         for proof in self.proofs.values():
             others = [other for other in self.proofs.values() if other is not proof]
             proof.observe(states, now=now, others=others, changing=changing)

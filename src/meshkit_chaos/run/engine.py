@@ -73,13 +73,13 @@ class Engine:
         self._cleanup_tasks: set[asyncio.Task[None]] = set()
         self._timers: list[asyncio.TimerHandle] = []
         self._executor = FaultExecutor(plan, environment, clock, emit=self.emit, notify=self._notify)
-        outlet = SampleSink(
+        sink = SampleSink(
             record=self._append,
             keep=journal.write_block,
             on_unwritable=self._on_journal_error,
             on_error=self._on_background_error,
         )
-        self._collector = SampleCollector(make_sampler, self._build_live_indicators, outlet, flush_every_s=flush_every_s)
+        self._collector = SampleCollector(make_sampler, self._build_live_indicators, sink, flush_every_s=flush_every_s)
         self._steady_state = SteadyStateMonitor(
             indicators=startup_indicators(plan.scenario),
             clock=clock,
@@ -185,7 +185,7 @@ class Engine:
             case do.AwaitCondition():
                 self._start_action(self._await_condition(command.node))
             case do.AwaitSettled():
-                self._start_action(self._steady_state.settled(command))
+                self._start_action(self._steady_state.await_settled(command))
             case do.StopActing():
                 self._start_cleanup(self._await_cancelled(self._cancel_actions()))
             case do.Revert():
@@ -284,16 +284,16 @@ class Engine:
             on_trip=self._on_guard_tripped,
             on_change=self._on_indicator_changed,
             lag=self._plan.sample_lag,
-            patience=self._patience,
-            trouble=sampler.current_problem,
-            hasten=sampler.set_accelerated,
+            patience=self._slow_server_allowance,
+            describe_problem=sampler.current_problem,
+            accelerate=sampler.set_accelerated,
         )
 
     def _on_background_error(self, error: BaseException) -> None:
         """Abort the run because a background task raised an exception."""
         self._notify(do.EngineFailed(f"{type(error).__name__}: {error}"))
 
-    def _held(self) -> frozenset[str]:
+    def _expected_unavailable(self) -> frozenset[str]:
         """Return the members that an active fault has stopped or may crash.
 
         This includes the targets of injections that the state machine has not yet been notified of, because their actions may
@@ -311,17 +311,17 @@ class Engine:
 
     async def _check_prerequisites(self) -> None:
         """Check the prerequisites, enable the guard rails, and report the result to the state machine."""
-        held = await check_prerequisites(
+        all_met = await check_prerequisites(
             self._plan, self._environment, self._collector.live_indicators, self._clock, emit=self.emit
         )
-        if held:  # a system that has just started needs time to reach its steady state, which the baseline then checks
-            await self._steady_state.good(STEADY_STATE_TIMEOUT)
+        if all_met:  # a system that has just started needs time to reach its steady state, which the baseline then checks
+            await self._steady_state.wait_until_good(STEADY_STATE_TIMEOUT)
         if not self._plan.quiet:  # guard rails exist to end faults, so a run without faults is observed to its end
             self._collector.live_indicators.enable_guard_rails()
-        self._notify(do.PrerequisitesResult(held))
+        self._notify(do.PrerequisitesResult(all_met))
 
     @property
-    def _patience(self) -> Duration:
+    def _slow_server_allowance(self) -> Duration:
         """The extra time to wait for samples from a slow external metrics server, or zero if the run uses none."""
         metrics = self._plan.environment.metrics
         return metrics.external.slow_response_allowance if metrics is not None and metrics.external is not None else NO_LAG
@@ -329,7 +329,7 @@ class Engine:
     async def _await_samples(self) -> None:
         """Wait for samples that a slow metrics server has not delivered within its usual lag."""
         cutoff = self._clock.monotonic_ns() - self._plan.sample_lag.ns - 2 * self._plan.round_every.ns
-        await self._collector.live_indicators.wait_for_samples(cutoff, within=self._patience)
+        await self._collector.live_indicators.wait_for_samples(cutoff, within=self._slow_server_allowance)
 
     async def _take_fingerprint(self) -> None:
         """Record the state of all members before the first fault, and start detecting deaths."""
@@ -341,7 +341,7 @@ class Engine:
         """Wait until the indicator of an ``until`` step reaches the required state, and record whether it did in time."""
         node = next(node for node in self._plan.nodes if node.id == node_id)
         assert isinstance(node, UntilNode)
-        met, detail = await self._collector.live_indicators.until(
+        met, detail = await self._collector.live_indicators.wait_for_state(
             node.indicator, node.state, after=self._clock.monotonic_ns(), within=node.timeout
         )
         self.emit(ev.ConditionDone(node=node_id, met=met, detail=detail))
@@ -362,16 +362,18 @@ class Engine:
             await self._await_verified_indicators(until)
             (
                 after,
-                different,
+                differences,
             ) = await self._compare_with_fingerprint()  # the wait took time, and the verdict must reflect the current state
-            if not different or self._before is None or self._clock.monotonic_ns() >= until:
+            if not differences or self._before is None or self._clock.monotonic_ns() >= until:
                 break
             await asyncio.sleep(0.05)  # a member may serve, learn that another one leads, and restart
-        if after is not None and self._record_deaths(after, self._held()):  # deaths during the wait for indicators
-            after, different = await self._compare_with_fingerprint()
+        if after is not None and self._record_deaths(
+            after, self._expected_unavailable()
+        ):  # deaths during the wait for indicators
+            after, differences = await self._compare_with_fingerprint()
         if after is not None:
             self.emit(ev.FingerprintTaken(when="after", members=after))
-        self.emit(ev.EnvironmentVerified(clean=not different, differences=different), sync=True)
+        self.emit(ev.EnvironmentVerified(clean=not differences, differences=differences), sync=True)
 
     async def _observe_final_state(self) -> None:
         """End a run without faults: wait for late samples and ongoing outages, then observe the members once more."""
@@ -407,8 +409,8 @@ class Engine:
         self.emit(ev.TeardownIntended(marker=self._environment.marker, deadline=deadline), sync=True)
         for logged in await self._try_collect_logs():
             self._append(logged)
-        left = await self._environment.teardown()
-        self.emit(ev.TeardownDone(left=left), sync=True)
+        leftovers = await self._environment.teardown()
+        self.emit(ev.TeardownDone(left=leftovers), sync=True)
 
     async def _try_collect_logs(self) -> list[ev.LogCollected | ev.ProblemNoted]:
         """Collect the members' logs. A failure is returned as an event, so that it cannot prevent the teardown."""
@@ -438,13 +440,13 @@ class Engine:
         """Observe the members once, update the evidence of active faults, and record unexpected deaths."""
         if self._deaths is None:
             return
-        under_fault, revision = self._held(), self._executor.revision
+        under_fault, revision = self._expected_unavailable(), self._executor.revision
         states = (await compare_with_fingerprint(self._environment, self._before))[
             0
         ] or {}  # a failed observation proves nothing
         if states:
             self._executor.add_observation(revision, states)
-        self._record_deaths(states, under_fault | self._held())
+        self._record_deaths(states, under_fault | self._expected_unavailable())
 
     def _record_deaths(self, states: dict[str, MemberState], under_fault: frozenset[str]) -> bool:
         """Record the members that died, and return whether one of them was in fact redeployed from outside.

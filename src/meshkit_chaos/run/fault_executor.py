@@ -225,8 +225,8 @@ class FaultExecutor:
         count = requested_target_count(target, len(candidates))
         members = choose_targets(candidates, count=count, seed=self._plan.seed, node=node.id)
         if target.dependency is None:
-            more = len(set(members) - command.under - down)
-            self._check_target_size(node, count, len(candidates), newly_affected=more, free=command.free, down=down)
+            newly_affected = len(set(members) - command.under - down)
+            self._check_target_size(node, count, len(candidates), newly_affected=newly_affected, free=command.free, down=down)
         self._first_targets.setdefault(node.step.id, members)
         self._emit(ev.TargetResolved(node=node.id, candidates=candidates, members=members, reason=describe_target(node)))
         return members, roles
@@ -384,7 +384,7 @@ class FaultExecutor:
         if not command.at_once:
             await self._record_final_evidence(node)
         self._in_effect.discard(node)
-        identities = {} if command.at_once else await self._let_go(node)
+        identities = {} if command.at_once else await self._identities_before_revert(node)
         injection = self._injections[node]
         members = injection.intent.members
         self._active.proofs.pop(node, None)
@@ -419,7 +419,7 @@ class FaultExecutor:
             return await self._describe_still_down(injection)
         return problem
 
-    async def _let_go(self, node: str) -> dict[str, str]:
+    async def _identities_before_revert(self, node: str) -> dict[str, str]:
         """Return the process identity of each target of a momentary fault, just before that fault is reverted.
 
         Such a fault has no lasting effect, so the revert should find the same process running. If that has died, the revert

@@ -24,7 +24,7 @@ from meshkit_chaos.slo import Duration, Indicator
 NO_LAG: Final = Duration(0)
 
 
-class Hasten(Protocol):
+class SamplingAccelerator(Protocol):
     """A callback that switches faster sampling of a metrics source on or off."""
 
     def __call__(self, source: str, *, enabled: bool) -> None: ...
@@ -49,62 +49,62 @@ class LiveIndicators:
         on_change: Callable[[IndicatorReading], None] = lambda _: None,
         lag: Duration = NO_LAG,
         patience: Duration = NO_LAG,
-        trouble: Callable[[str], str] = lambda _: "",
-        hasten: Hasten | None = None,
+        describe_problem: Callable[[str], str] = lambda _: "",
+        accelerate: SamplingAccelerator | None = None,
     ) -> None:
         self._sampled, self._facts = sampled, facts
-        self._on_trip, self._told, self._trouble = on_trip, on_change, trouble
+        self._on_trip, self._on_change, self._describe_problem = on_trip, on_change, describe_problem
         self._guards = [GuardRailState(indicator=guard.indicator, bad_for=guard.bad_for) for guard in scenario.guard_rails]
         self._guards_enabled = False
         self._settle = max((objective.settle.ns for objective in scenario.objectives), default=0)
         probes = probes_by_name(scenario.indicators)
         self._indicators = {indicator.name: indicator for indicator in scenario.indicators}
-        self._followers = {indicator.name: IndicatorTracker(indicator, probes) for indicator in scenario.indicators}
+        self._trackers = {indicator.name: IndicatorTracker(indicator, probes) for indicator in scenario.indicators}
         self._lag, self._patience = lag, patience
         self.points: dict[str, list[IndicatorPoint]] = {name: [] for name in self._indicators}
         self._new_round = asyncio.Event()
-        self._hasten, self._bad = hasten, set[str]()
+        self._accelerate, self._bad = accelerate, set[str]()
 
     def on_round(self, round_: Round) -> None:
         """Evaluate every indicator that reads this new scrape or probe round, and wake the tasks that wait for one."""
-        for name, follower in self._followers.items():
-            if follower.source != round_.source:
+        for name, tracker in self._trackers.items():
+            if tracker.source != round_.source:
                 continue
-            point = follower.at(self._sampled, round_, self._facts)
+            point = tracker.at(self._sampled, round_, self._facts)
             if point is None:
                 continue
             history = self.points[name]
             history.append(point)
             if len(history) == 1 or history[-2].state != point.state:
-                self._told(build_reading(self._indicators[name], point))
-                self._adjust_sampling_rate(name, follower, bad=point.state == "bad")
+                self._on_change(build_reading(self._indicators[name], point))
+                self._adjust_sampling_rate(name, tracker, bad=point.state == "bad")
             if any(guard.indicator == name for guard in self._guards):
                 reading = build_reading(self._indicators[name], point)
                 self._feed_guards(
-                    replace(reading, silent=point.state == "unknown" and self._has_unresponsive_members(follower, round_))
+                    replace(reading, silent=point.state == "unknown" and self._has_unresponsive_members(tracker, round_))
                 )
         changed, self._new_round = self._new_round, asyncio.Event()
         changed.set()
 
-    def _adjust_sampling_rate(self, name: str, follower: IndicatorTracker, *, bad: bool) -> None:
+    def _adjust_sampling_rate(self, name: str, tracker: IndicatorTracker, *, bad: bool) -> None:
         """Sample an indicator's sources more often while it is bad, if it measures a state and not a count of events."""
-        if self._hasten is None or self._indicators[name].kind != "state":
+        if self._accelerate is None or self._indicators[name].kind != "state":
             return
         self._bad = self._bad | {name} if bad else self._bad - {name}
-        fast_sources = {source for one in self._bad for source in self._followers[one].sources}
-        for source in follower.sources:
-            self._hasten(source, enabled=source in fast_sources)
+        fast_sources = {source for one in self._bad for source in self._trackers[one].sources}
+        for source in tracker.sources:
+            self._accelerate(source, enabled=source in fast_sources)
 
     def enable_guard_rails(self) -> None:
         """Start checking the guard rails. They are off at first, so that a system that is starting up trips none."""
         self._guards_enabled = True
 
-    def _has_unresponsive_members(self, follower: IndicatorTracker, round_: Round) -> bool:
+    def _has_unresponsive_members(self, tracker: IndicatorTracker, round_: Round) -> bool:
         """Return whether a member without an active fault failed to answer the scrape that an indicator depends on.
 
         A broken probe is this tool's own problem, and does not count.
         """
-        if SCRAPE not in follower.sources:
+        if SCRAPE not in tracker.sources:
             return False
         scraped = (round_,) if round_.source == SCRAPE else self._sampled.rounds_of(SCRAPE)[-1:]
         return any(
@@ -124,14 +124,12 @@ class LiveIndicators:
 
     def last(self, indicator: str) -> IndicatorReading:
         """Return an indicator's latest reading, with any problem that keeps its source from delivering more."""
-        source = self._followers[indicator].source
-        trouble = f": {problem}" if (problem := self._trouble(source)) else ""
+        source = self._trackers[indicator].source
+        suffix = f": {problem}" if (problem := self._describe_problem(source)) else ""
         if not self.points[indicator]:
-            return IndicatorReading(indicator=indicator, state="unknown", detail=f"no sample from {source!r} yet{trouble}")
+            return IndicatorReading(indicator=indicator, state="unknown", detail=f"no sample from {source!r} yet{suffix}")
         reading = build_reading(self._indicators[indicator], self.points[indicator][-1])
-        return IndicatorReading(
-            indicator=indicator, state=reading.state, detail=f"{reading.detail}{trouble}", tick=reading.tick
-        )
+        return IndicatorReading(indicator=indicator, state=reading.state, detail=f"{reading.detail}{suffix}", tick=reading.tick)
 
     def last_good(self) -> dict[str, int]:
         """Return the monotonic time at which each indicator was last good, or 0 if it never was."""
@@ -145,7 +143,7 @@ class LiveIndicators:
 
     async def wait_for_samples(self, until: int, *, within: Duration) -> None:
         """Wait at most ``within`` for an external metrics server to deliver its scrapes up to the time ``until``."""
-        if self._lag == NO_LAG or all(follower.source != SCRAPE for follower in self._followers.values()):
+        if self._lag == NO_LAG or all(tracker.source != SCRAPE for tracker in self._trackers.values()):
             return
         with suppress(TimeoutError):
             async with asyncio.timeout(within.seconds):
@@ -154,14 +152,16 @@ class LiveIndicators:
 
     async def wait_until_good(self, indicator: str, *, after: int, within: Duration) -> tuple[bool, str]:
         """Wait for an indicator to be good. Return whether it was in time, and a description of the last reading."""
-        return await self.until(indicator, "good", after=after, within=within)
+        return await self.wait_for_state(indicator, "good", after=after, within=within)
 
-    async def until(self, indicator: str, state: Literal["good", "bad"], *, after: int, within: Duration) -> tuple[bool, str]:
+    async def wait_for_state(
+        self, indicator: str, state: Literal["good", "bad"], *, after: int, within: Duration
+    ) -> tuple[bool, str]:
         """Wait for a sample in which an indicator has ``state``, and that began at or after ``after`` (monotonic ns).
 
         Return whether there was one in time, and a description of that reading or of the last one.
         """
-        lag = self._lag if self._followers[indicator].source == SCRAPE else NO_LAG
+        lag = self._lag if self._trackers[indicator].source == SCRAPE else NO_LAG
         with suppress(TimeoutError):
             async with asyncio.timeout((within + lag).seconds):
                 checked = 0
@@ -189,7 +189,7 @@ class LiveIndicators:
         found = [point for point in later if point.state == state and point.start >= after and (by is None or point.tick <= by)]
         return found[-1] if found else None
 
-    async def settled(self, *, after: int) -> None:
+    async def wait_until_settled(self, *, after: int) -> None:
         """Wait until every indicator has stayed good for the longest stabilisation time of any objective.
 
         The latest sample must also have begun at or after ``after`` (monotonic ns).
@@ -205,7 +205,7 @@ class LiveIndicators:
         good = takewhile(lambda point: point.state == "good", reversed(points))
         return any(points[-1].end - point.end >= self._settle for point in good) and points[-1].start >= after
 
-    async def unsteady(self, indicators: Sequence[str], *, since: int, within: Duration) -> bool:
+    async def wait_until_unsteady(self, indicators: Sequence[str], *, since: int, within: Duration) -> bool:
         """Wait at most ``within`` for any of the indicators to stop being good, and return whether one did.
 
         Samples from the monotonic time ``since`` on are considered.
@@ -224,21 +224,21 @@ class LiveIndicators:
             a.lost and b.lost for a, b in pairwise(points)
         )
 
-    def check_good_since(self, indicator: str, since: int, *, least: int = 2) -> tuple[bool, str]:
+    def check_good_since(self, indicator: str, since: int, *, min_samples: int = 2) -> tuple[bool, str]:
         """Return whether an indicator was good in every sample since a time, and an explanation.
 
         At least ``min_samples`` samples are required.
         """
         points: Sequence[IndicatorPoint] = [point for point in self.points[indicator] if point.start >= since]
-        points = drop_lost_points(points) if least else points
+        points = drop_lost_points(points) if min_samples else points
         wrong = next((point for point in points if point.state != "good"), None)
         if wrong is not None:
             return False, f"{indicator} was {wrong.state}: {build_reading(self._indicators[indicator], wrong).detail}"
-        if len(points) < least:
-            rounds = "1 sample" if points else "no sample"
+        if len(points) < min_samples:
+            sample_count = "1 sample" if points else "no sample"
             return (
                 False,
-                f"{indicator} has {rounds} in the baseline; at least {least} are needed: raise `steady_state.for`",
+                f"{indicator} has {sample_count} in the baseline; at least {min_samples} are needed: raise `steady_state.for`",
             )
         return True, f"{indicator} was good in all {len(points)} samples"
 

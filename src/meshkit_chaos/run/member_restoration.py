@@ -86,8 +86,8 @@ class MemberRestorer:
         await self._restart_unready_members()
         await self._undo_late_effects(unconfirmed)
         self._record_event(ev.RollbackFinished(left=tuple(self._problems)))
-        different = await self._verify()
-        return (*different, *self._problems.values()) if different else ()
+        differences = await self._verify()
+        return (*differences, *self._problems.values()) if differences else ()
 
     def _overlaps_older(self, window: FaultWindow) -> bool:
         """Return whether an older fault that has not been reverted targets one of the same members as this fault."""
@@ -169,17 +169,17 @@ class MemberRestorer:
         touched = {member for window in self._windows for member in window.members}
         until = self._clock.monotonic_ns() + ready_timeout_ns(self._description)
         while True:
-            after, different = await compare_with_fingerprint(
+            after, differences = await compare_with_fingerprint(
                 self._environment, self._before, ready=self._description.readiness_check_of, touched=touched
             )
-            if not different or self._clock.monotonic_ns() >= until or await self._find_changed_members() != {}:
+            if not differences or self._clock.monotonic_ns() >= until or await self._find_changed_members() != {}:
                 break
             await asyncio.sleep(_POLL_INTERVAL_S)
         if after is not None:
-            different = different if self._before is not None else describe_not_running(after)
+            differences = differences if self._before is not None else describe_not_running(after)
             self._record_event(ev.FingerprintTaken(when="after", members=after))
-        self._record_event(ev.EnvironmentVerified(clean=not different, differences=different))
-        return different
+        self._record_event(ev.EnvironmentVerified(clean=not differences, differences=differences))
+        return differences
 
 
 def find_unconfirmed_injections(record: Record) -> tuple[FaultWindow, ...]:

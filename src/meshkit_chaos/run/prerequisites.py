@@ -26,12 +26,12 @@ async def check_prerequisites(
 
     A failure does not end the checks, so that the user sees the whole list.
     """
-    held = True
+    all_met = True
     for prerequisite in plan.scenario.prerequisites:
         name, good, detail = await _check_prerequisite(prerequisite, environment, live, clock)
         emit(ev.PrerequisiteChecked(name=name, held=good, detail=detail))
-        held = held and good
-    return held
+        all_met = all_met and good
+    return all_met
 
 
 async def _check_prerequisite(

@@ -249,8 +249,8 @@ def touched_nothing(run_folder: Path) -> bool:
 def describe_leftovers(record: Record) -> tuple[str, ...]:
     """Describe how the members still differ from their state before a run, and why reverts failed."""
     verified = record.last(ev.EnvironmentVerified)
-    different = verified[1].differences if verified is not None else ("the run ended without verifying the members",)
-    return (*different, *dict.fromkeys(window.revert_failed for window in outstanding_faults(record) if window.revert_failed))
+    differences = verified[1].differences if verified is not None else ("the run ended without verifying the members",)
+    return (*differences, *dict.fromkeys(window.revert_failed for window in outstanding_faults(record) if window.revert_failed))
 
 
 class _Recovery:

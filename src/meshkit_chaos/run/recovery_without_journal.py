@@ -36,7 +36,7 @@ async def accept_current_state(folder: Path) -> RecoveryResult:
         return RecoveryResult(acted=not problems, left=problems)
 
 
-async def recover_without_journal(folder: Path, run_folder: Path, *, broken: bool) -> RecoveryResult:
+async def recover_without_journal(folder: Path, run_folder: Path, *, known_dirty: bool) -> RecoveryResult:
     """Check that all members of an environment are running, and mark it as recovered if they are.
 
     ``known_dirty`` means that a run is known to have left it unrestored. If it is an existing system that the tool attaches to,
@@ -47,7 +47,7 @@ async def recover_without_journal(folder: Path, run_folder: Path, *, broken: boo
         environment = _open_existing(folder)
         try:
             if not is_deployed(environment.state.description):
-                result = await _recover_attached(environment, broken=broken)
+                result = await _recover_attached(environment, known_dirty=known_dirty)
             else:
                 result = _check_deployed(await environment.observe(), folder, run_folder)
         finally:
@@ -79,7 +79,7 @@ def _check_deployed(states: dict[str, MemberState], folder: Path, run_folder: Pa
     )
 
 
-async def _recover_attached(environment: StandingEnvironment, *, broken: bool) -> RecoveryResult:
+async def _recover_attached(environment: StandingEnvironment, *, known_dirty: bool) -> RecoveryResult:
     """Check the members of an existing system that the tool attaches to, and repair them if a run broke it.
 
     With ``known_dirty``, stopped members are started and paused ones resumed. Other problems are only reported, because they
@@ -90,7 +90,7 @@ async def _recover_attached(environment: StandingEnvironment, *, broken: bool) -
     problems = await _find_problems(environment)
     if not problems:
         return RecoveryResult(acted=False)
-    if not broken:
+    if not known_dirty:
         return RecoveryResult(
             acted=False, left=(*problems, f"no known run caused this: find out what did, or {_MANUAL_REPAIR_HINT}")
         )

@@ -82,7 +82,7 @@ async def run_once(request: RunRequest, clock: Clock) -> ev.Outcome:
         )
         if request.watched:
             try:
-                watchdog = Watchdog.start(request.folder, keep=request.leases, follow_up=request.follow_up)
+                watchdog = Watchdog.start(request.folder, lease_fds=request.leases, follow_up=request.follow_up)
             except CannotRun as error:  # nothing was touched yet, so record the reason and finish
                 journal.append(ev.AbortDecided(reason=error.message))
                 journal.append(ev.RunFinished(outcome="aborted"), sync=True)

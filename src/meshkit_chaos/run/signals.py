@@ -20,21 +20,21 @@ STOP_SIGNALS: Final = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 class SignalLatch:
     """A signal handler that remembers the first signal that arrives outside a run, instead of exiting.
 
-    ``heard`` is the name of that signal, or empty.
+    ``received`` is the name of that signal, or empty.
     """
 
     def __init__(self) -> None:
-        self.heard = ""
+        self.received = ""
         self.quiet = False
 
     def stop_reason(self) -> str:
         """Return why no further run may start, or an empty string if no signal has arrived."""
-        return f"{self.heard} received" if self.heard else ""
+        return f"{self.received} received" if self.received else ""
 
     def __call__(self, number: int, frame: FrameType | None) -> None:
         """Remember the first signal and, unless quiet, print that no new run will start."""
         del frame
-        self.heard = self.heard or signal.Signals(number).name
+        self.received = self.received or signal.Signals(number).name
         if self.quiet:
             return
         text = f"{signal.Signals(number).name} received: no new run will start, and the results so far are being saved; "
@@ -58,7 +58,7 @@ def latch_quietly() -> None:
     """In a run's child process, remember signals without printing. The parent gets them too, and reports them."""
     before = signal.getsignal(signal.SIGTERM)
     latch = SignalLatch()
-    latch.heard, latch.quiet = before.heard if isinstance(before, SignalLatch) else "", True
+    latch.received, latch.quiet = before.received if isinstance(before, SignalLatch) else "", True
     for number in STOP_SIGNALS:
         signal.signal(number, latch)
 
@@ -106,8 +106,8 @@ def handled_in_loop(callback: Callable[[signal.Signals], None]) -> Iterator[None
 
     before = signal.getsignal(signal.SIGTERM)
     with _install_handler(handle):
-        if isinstance(before, SignalLatch) and before.heard:
-            callback(signal.Signals[before.heard])
+        if isinstance(before, SignalLatch) and before.received:
+            callback(signal.Signals[before.received])
         yield
     for number in arrived:
         signal.raise_signal(number)

@@ -288,9 +288,9 @@ def _build_inject_command(state: State, node: InjectNode) -> do.Inject:
     blast radius.
     """
     services = state.plan.environment.dependency_names
-    under = frozenset(member for members in state.outstanding.values() for member in members if member not in services)
-    held = _members_under_fault(state, CATALOGUE[node.step.fault].excludes)
-    return do.Inject(node.id, max(0, state.plan.blast_radius - len(under)), held, under)
+    under_fault = frozenset(member for members in state.outstanding.values() for member in members if member not in services)
+    excluded = _members_under_fault(state, CATALOGUE[node.step.fault].excludes)
+    return do.Inject(node.id, max(0, state.plan.blast_radius - len(under_fault)), excluded, under_fault)
 
 
 def stopped_members(state: State) -> frozenset[str]:

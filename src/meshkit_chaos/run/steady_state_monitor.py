@@ -40,7 +40,7 @@ class SteadyStateMonitor:
     emit: Callable[[ev.AnyEvent], None]
     notify: Callable[[do.Input], None]
 
-    async def good(self, within: Duration) -> bool:
+    async def wait_until_good(self, within: Duration) -> bool:
         """Wait at most ``within`` for each steady-state indicator to be good, and return whether all of them were."""
         now, live = self.clock.monotonic_ns(), self.live_indicators()
         results = await asyncio.gather(*(live.wait_until_good(name, after=now, within=within) for name in self.indicators))
@@ -54,15 +54,15 @@ class SteadyStateMonitor:
 
     async def await_steady_state(self, command: do.AwaitSteadyState) -> None:
         """Wait for the steady state to return, and notify the state machine whether it did in time."""
-        self.notify(do.SteadyStateWaitResult(await self.good(Duration(command.within))))
+        self.notify(do.SteadyStateWaitResult(await self.wait_until_good(Duration(command.within))))
 
-    async def settled(self, command: do.AwaitSettled) -> None:
+    async def await_settled(self, command: do.AwaitSettled) -> None:
         """Wait until every indicator has stayed good for its stabilisation time, then end the settle phase early.
 
         This fires the state machine's ``settled`` timer.
         """
         await asyncio.sleep((command.after - self.clock.monotonic_ns()) / 1e9)
-        await self.live_indicators().settled(after=command.after)
+        await self.live_indicators().wait_until_settled(after=command.after)
         self.notify(do.TimerFired("settled"))
 
     async def check_baseline(self, command: do.CheckSteadyState) -> None:
@@ -75,7 +75,7 @@ class SteadyStateMonitor:
             await self.await_samples()
         held = not cut_short
         for name in self.indicators:
-            good, detail = self.live_indicators().check_good_since(name, command.since, least=0 if cut_short else 2)
+            good, detail = self.live_indicators().check_good_since(name, command.since, min_samples=0 if cut_short else 2)
             if cut_short and good:  # for a baseline that ended early, record only the cause
                 continue
             held = held and good
@@ -85,4 +85,4 @@ class SteadyStateMonitor:
     async def _becomes_unsteady(self, command: do.CheckSteadyState) -> bool:
         """Wait until the end of the baseline, and return true as soon as an indicator is not good."""
         left = Duration(max(0, command.until - self.clock.monotonic_ns()))
-        return await self.live_indicators().unsteady(self.indicators, since=command.since, within=left)
+        return await self.live_indicators().wait_until_unsteady(self.indicators, since=command.since, within=left)

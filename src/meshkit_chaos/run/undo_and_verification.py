@@ -137,15 +137,15 @@ async def compare_with_fingerprint(
             after = await environment.observe()
             if before is None:
                 return after, ("the original state of the members was not recorded",)
-            different = diff_fingerprints(before, after)
-            if ready is not None and not different:
+            differences = diff_fingerprints(before, after)
+            if ready is not None and not differences:
                 unready = await describe_not_ready(environment, ready, [name for name in touched if before[name].up])
-                different = tuple(unready.values())
+                differences = tuple(unready.values())
     except EnvironmentProblem as error:
         return None, (f"it could not be observed: {error.message}",)
     except TimeoutError:
         return None, (f"it could not be observed within {_OBSERVE_TIMEOUT_S:g} s",)
-    return after, different
+    return after, differences
 
 
 async def describe_not_ready(environment: Environment, ready: ReadyOf, names: Iterable[str]) -> dict[str, str]:

@@ -36,9 +36,9 @@ class FollowUpCommand:
 
     def unless_this_process_lives(self) -> FollowUpCommand:
         """Return a copy of this command that the watchdog runs only if the current process has died too."""
-        me = read_process_stat(os.getpid())
-        assert me is not None
-        return FollowUpCommand(words=self.words, env={**self.env, COMMAND_PROCESS: f"{os.getpid()}@{me[1]}"})
+        stat = read_process_stat(os.getpid())
+        assert stat is not None
+        return FollowUpCommand(words=self.words, env={**self.env, COMMAND_PROCESS: f"{os.getpid()}@{stat[1]}"})
 
 
 NO_FOLLOW_UP: Final = FollowUpCommand()
@@ -64,25 +64,33 @@ class Watchdog:
         cls,
         run_folder: Path,
         *,
-        keep: tuple[int, ...] = (),
+        lease_fds: tuple[int, ...] = (),
         follow_up: FollowUpCommand = NO_FOLLOW_UP,
     ) -> Watchdog:
         """Start the watchdog process and wait until it is ready. Raises CannotRun.
 
         ``lease_fds`` are the file descriptors of environment locks (leases) that it holds for as long as it lives.
         """
-        me = read_process_stat(os.getpid())
-        assert me is not None
+        stat = read_process_stat(os.getpid())
+        assert stat is not None
         log = run_folder / LOG
         with log.open("wb") as errors:
             process = subprocess.Popen(
-                [*_COMMAND, str(run_folder.absolute()), str(os.getpid()), str(me[1]), *map(str, keep), "--", *follow_up.words],
+                [
+                    *_COMMAND,
+                    str(run_folder.absolute()),
+                    str(os.getpid()),
+                    str(stat[1]),
+                    *map(str, lease_fds),
+                    "--",
+                    *follow_up.words,
+                ],
                 bufsize=0,
                 stdin=subprocess.PIPE,
                 stdout=subprocess.PIPE,
                 stderr=errors,
                 start_new_session=True,
-                pass_fds=keep,
+                pass_fds=lease_fds,
                 env={**os.environ, **follow_up.env},
             )
         assert process.stdout is not None

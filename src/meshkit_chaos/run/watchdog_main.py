@@ -94,7 +94,7 @@ def _watch_runner(tail: _DeadlineTail, runner: int | None, clock: Clock, heartbe
         if heartbeats.descriptor in woken:
             poll.unregister(heartbeats.descriptor)
         deadline, now = tail.read_deadline(), clock.monotonic_ns()
-        silent = heartbeats.missing(now)
+        silent = heartbeats.is_overdue(now)
         if tail.finished:
             return None
         late = deadline is not None and now > deadline
@@ -124,7 +124,7 @@ class HeartbeatMonitor:
         self._last_poll: int | None = None
         self._silent_ns = 0
 
-    def missing(self, now: int) -> bool:
+    def is_overdue(self, now: int) -> bool:
         """Read pending heartbeats, and return whether the runner has been silent for too long."""
         elapsed = min(now - self._last_poll, _MAX_COUNTED_POLL_NS) if self._last_poll is not None else 0
         self._last_poll = now

@@ -69,7 +69,7 @@ class WatchdogRollback:
         ``reason`` is why the runner is gone, or None if the journal has its final entry.
         """
         if reason is None:
-            self._let_go()
+            self._release_leases()
         else:
             self._restore_state_file(record)
 
@@ -85,7 +85,7 @@ class WatchdogRollback:
             try:
                 return await self._try_undo(options)
             finally:
-                self._let_go()
+                self._release_leases()
 
         return await retry_until_done(attempt, self._clock, on_failure=self._report_retries)
 
@@ -121,7 +121,7 @@ class WatchdogRollback:
                     raise
                 await asyncio.sleep(_JOURNAL_LOCK_POLL_S)
 
-    def _let_go(self) -> None:
+    def _release_leases(self) -> None:
         """Release the environment locks (leases) inherited from the runner. Each later attempt acquires its own."""
         for descriptor in self._leases:
             os.close(descriptor)

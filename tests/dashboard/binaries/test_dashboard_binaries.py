@@ -29,7 +29,7 @@ def built(*several: int, name: str = "node") -> list[DeployedExecutable]:
 
 def test_a_jump_names_its_build(golden) -> None:
     """The drawing and the sentence say by how much and in which build."""
-    [block] = build_binary_sections(built(1_000_000, 1_000_000, 1_080_000, 1_081_000), here="binaries.html")
+    [block] = build_binary_sections(built(1_000_000, 1_000_000, 1_080_000, 1_081_000), page_path="binaries.html")
     assert block.sentence == golden
     assert "+8.0 % c2" in block.drawing
     assert [row.jump for row in block.rows] == [False, True, False]
@@ -38,7 +38,7 @@ def test_a_jump_names_its_build(golden) -> None:
 
 def test_the_same_bytes_are_one_row(golden) -> None:
     """Nights that deployed one digest are one row, and every night stands in the drawing."""
-    [block] = build_binary_sections(built(500, 500, 500), here="binaries.html")
+    [block] = build_binary_sections(built(500, 500, 500), page_path="binaries.html")
     assert len(block.rows) == 1
     assert block.drawing.count("<a ") == 3
     assert block.sentence == golden
@@ -47,7 +47,7 @@ def test_the_same_bytes_are_one_row(golden) -> None:
 @pytest.mark.parametrize("several", [(1,), (0, 0), (0, 5), (7, 7), (10**12, 1)])
 def test_any_sizes_can_be_drawn(several: tuple[int, ...]) -> None:
     """One build, none of a size, and sizes that differ beyond measure."""
-    assert build_binary_sections(built(*several), here="binaries.html")[0].drawing.startswith("<svg")
+    assert build_binary_sections(built(*several), page_path="binaries.html")[0].drawing.startswith("<svg")
 
 
 @pytest.mark.parametrize(

@@ -19,7 +19,7 @@ from meshkit_chaos.dashboard.change_detection.change_points import (
     score_sum_p_value,
 )
 from meshkit_chaos.dashboard.change_detection.exact_p_value import exact_series_p_value
-from meshkit_chaos.demo_history.simulated_nights import CREEP, STEP, build_world, list_nights
+from meshkit_chaos.demo_history.simulated_nights import GRADUAL_CHANGE_BUILD, STEP_CHANGE_BUILD, build_world, list_nights
 from meshkit_chaos.gate.exact_statistics import TimeInterval, fisher_p_value, is_certainly_longer
 from thoroughness import examples
 
@@ -79,7 +79,12 @@ def test_the_order_within_a_side_says_nothing(times: list[TimeInterval], data: s
 
 @pytest.mark.parametrize(
     ("scenario", "after"),
-    [("leader-killed", STEP), ("leader-paused", STEP), ("rebalanced-after-restart", CREEP), ("shards-find-owners", None)],
+    [
+        ("leader-killed", STEP_CHANGE_BUILD),
+        ("leader-paused", STEP_CHANGE_BUILD),
+        ("rebalanced-after-restart", GRADUAL_CHANGE_BUILD),
+        ("shards-find-owners", None),
+    ],
 )
 def test_what_is_planted_in_the_demo_is_found(scenario: str, after: int | None) -> None:
     """The step and the creep of the demo's history are found, not before they begin; a scenario without one shows none."""

@@ -63,10 +63,10 @@ def test_releases_that_struck_at_other_moments_are_not_compared(golden) -> None:
         ]
 
     old, new = SLOWER[:20], SLOWER[20:]
-    (row,) = compare_releases("t", of("1.0", *old), of("1.1", *spread(new)), here="x").rows
+    (row,) = compare_releases("t", of("1.0", *old), of("1.1", *spread(new)), page_path="x").rows
     assert not row.changed
     assert row.difference == golden
-    (row,) = compare_releases("t", of("1.0", *spread(old)), of("1.1", *spread(new)), here="x").rows
+    (row,) = compare_releases("t", of("1.0", *spread(old)), of("1.1", *spread(new)), page_path="x").rows
     assert row.changed
 
 
@@ -192,7 +192,7 @@ def test_equal_releases_seldom_differ() -> None:
                 for number in range(12)
             ]
 
-        wrong += "0 of" not in compare_releases("t", of("a", *some(0)), of("b", *some(20)), here="x").sentence
+        wrong += "0 of" not in compare_releases("t", of("a", *some(0)), of("b", *some(20)), page_path="x").sentence
     assert wrong <= 3
 
 
@@ -200,13 +200,13 @@ def test_the_luckiest_of_several_is_not_a_release_that_the_newest_is_worse_than(
     """Of so many alike, one that never failed is no wonder: what is sure of one pair is not sure of the best of many."""
     lucky = of("a", *(night(number, "a", 1) for number in range(12)))
     newest = of("b", *(night(20 + number, "b", 1, "fail" if number < 8 else "pass") for number in range(12)))
-    assert "1 of 1" in compare_releases("t", lucky, newest, here="x").sentence
-    assert "0 of 1" in compare_releases("t", lucky, newest, here="x", pool_size=4).sentence
+    assert "1 of 1" in compare_releases("t", lucky, newest, page_path="x").sentence
+    assert "0 of 1" in compare_releases("t", lucky, newest, page_path="x", pool_size=4).sentence
 
 
 def test_a_scenario_of_one_release_only_is_told() -> None:
     """It is no equal, and no pass of the other side."""
-    made = compare_releases("t", of("a", night(1, "a", 1)), of("b", night(2, "b", 1, scenario="new")), here="x")
+    made = compare_releases("t", of("a", night(1, "a", 1)), of("b", night(2, "b", 1, scenario="new")), page_path="x")
     assert [(row.scenario, row.before is None, row.after is None) for row in made.rows] == [
         ("leader-killed", False, True),
         ("new", True, False),

@@ -26,7 +26,7 @@ def proved(
 
 
 def made(*results: PastScenario, within: dict[str, Duration] | None = None) -> CoverageMatrix:
-    return build_coverage_matrix(results, results, KINDS, now=NOW, here="coverage.html", max_ages=within)
+    return build_coverage_matrix(results, results, KINDS, now=NOW, page_path="coverage.html", max_ages=within)
 
 
 @pytest.mark.parametrize(("days", "age"), [(1, "new"), (10, "ageing"), (31, "old")])

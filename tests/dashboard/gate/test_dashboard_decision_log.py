@@ -143,7 +143,7 @@ def test_an_override_says_what_the_gate_made_of_it(golden) -> None:
     assert "not used: " in page(None, history(result("fail", commit="beef")))
     here = structs.replace(GRANTED, protected=False)
     shown = build_gate_page(
-        decided(history(result("fail")), file=here), here, None, now=NOW, here=paths.GATE, known=frozenset()
+        decided(history(result("fail")), file=here), here, None, now=NOW, page_path=paths.GATE, known=frozenset()
     )
     assert shown.overrides[0].use == golden
     assert "--overrides-ref" not in shown.overrides[0].use

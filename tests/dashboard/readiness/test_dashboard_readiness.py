@@ -57,7 +57,7 @@ def told(
         held.known(),
         now=NOW,
         max_age=Duration.parse("36h"),
-        here="index.html",
+        page_path="index.html",
         waivers=given_waivers,
         required=required,
         rank=rank_all_equal if retired is never_retired else make_branch_ranker(None),
@@ -285,7 +285,7 @@ def test_a_revoked_override_waives_nothing() -> None:
     revoked = structs.replace(FILE, revoked={FILE.entries[0].id: "cy: it loses writes"})
     one = only(told([FAILED], given_waivers=find_waivers(chain_of(FILE, FAILED), None, revoked, now=NOW)))
     assert (one.status, "cy" in one.note) == ("fail", True)
-    page = build_gate_page(None, revoked, None, now=NOW, here="gate.html", known=set())
+    page = build_gate_page(None, revoked, None, now=NOW, page_path="gate.html", known=set())
     assert [line.state for line in page.overrides] == ["revoked"]
 
 

@@ -221,7 +221,9 @@ def test_of_very_many_members_the_worst_have_lanes() -> None:
     axis = TimeAxis(start=0, end=10**10, zero=0)
     quiet = [Lane(member=f"quiet-{number}", lines=((10**9, "info"),)) for number in range(100)]
     drawn = str(
-        draw_log_lanes([*quiet, Lane(member="loud", lines=((10**9, "error"), (2 * 10**9, "warning")))], axis=axis, windows=())
+        draw_log_lanes(
+            [*quiet, Lane(member="loud", lines=((10**9, "error"), (2 * 10**9, "warning")))], axis=axis, fault_periods=()
+        )
     )
     assert "loud · 2 lines, 1 error, 1 warning" in drawn
     assert f"{101 - MAX_LANES} more members are not shown" in drawn
@@ -231,7 +233,7 @@ def test_of_very_many_members_the_worst_have_lanes() -> None:
 
 def test_a_lane_without_lines_is_drawn_empty() -> None:
     """A member that said nothing is there and says so."""
-    drawn = str(draw_log_lanes([Lane(member="a", lines=())], axis=TimeAxis(start=0, end=1, zero=0), windows=()))
+    drawn = str(draw_log_lanes([Lane(member="a", lines=())], axis=TimeAxis(start=0, end=1, zero=0), fault_periods=()))
     assert "a · 0 lines" in drawn
 
 

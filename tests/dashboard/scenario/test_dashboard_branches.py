@@ -157,14 +157,14 @@ def test_a_failure_is_beside_the_last_pass_of_its_own_branch() -> None:
     failed = nights(MAIN, 1, verdict="fail")
     passed = nights(MAIN, 2)[1:]
     elsewhere = nights(RELEASE, 1, hour=3)
-    (found,) = build_result_rows(merged(failed, passed, elsewhere), here="scenario/x.html", branch="main")
+    (found,) = build_result_rows(merged(failed, passed, elsewhere), page_path="scenario/x.html", branch="main")
     assert found.rows[0].beside.endswith("before=run:m1x0&after=run:m0x0")
 
 
 def test_results_of_another_branch_say_so(golden) -> None:
     """In the list of all results those of another branch name it, and so does a fold that holds some."""
     both = merged(nights(MAIN, 6), nights(RELEASE, 2, hour=12))
-    (found,) = build_result_rows(both, here="scenario/x.html", branch="main")
+    (found,) = build_result_rows(both, page_path="scenario/x.html", branch="main")
     assert found.folded == golden
     assert {row.branch for row in found.rows} == {"", "release/1.0"}
 
@@ -203,7 +203,7 @@ def test_two_branches_whose_names_look_alike_are_two() -> None:
     assert "3 runs" in table
     nameless = merged(nights({"version": "1", "branch": "no branch"}, 3), nights({"version": "1"}, 2, verdict="fail", hour=1))
     assert len({held.words for held in group_by_branch(nameless)}) == 2
-    (found,) = build_result_rows(nameless, here="scenario/x.html", branch=group_by_branch(nameless)[0].words)
+    (found,) = build_result_rows(nameless, page_path="scenario/x.html", branch=group_by_branch(nameless)[0].words)
     assert [bool(row.branch) for row in found.rows] == [False, True, False, True, False]
 
 

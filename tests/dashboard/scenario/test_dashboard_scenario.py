@@ -215,7 +215,7 @@ def test_a_folded_stretch_hides_nothing_but_plain_passes(golden) -> None:
         result("pass", hours=10, invocation="E"),
         *[result("pass", hours=hours, invocation=f"F{hours}") for hours in range(11, 14)],
     ]
-    found = build_result_rows(results, here="scenario/x.html")
+    found = build_result_rows(results, page_path="scenario/x.html")
     assert [(one.folded, len(one.rows)) for one in found] == [
         ("6 passes, 2026-11-25 to 2026-11-25", 6),
         ("", 3),
@@ -228,7 +228,7 @@ def test_a_folded_stretch_hides_nothing_but_plain_passes(golden) -> None:
 def test_of_many_runs_those_that_did_not_pass_are_linked() -> None:
     """A failed run among twenty has its link, whatever its number."""
     runs = tuple(one_run("fail" if number == 17 else "pass", number) for number in range(1, 21))
-    (found,) = build_result_rows([result("pass", runs=runs, flaky=True)], here="scenario/x.html")
+    (found,) = build_result_rows([result("pass", runs=runs, flaky=True)], page_path="scenario/x.html")
     assert [run.number for run in found.rows[0].runs] == [1, 2, 3, 17]
     assert found.rows[0].further == 16
 

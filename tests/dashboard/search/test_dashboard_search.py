@@ -112,13 +112,13 @@ def test_thousands_of_scenarios_fit_on_a_page_and_the_rest_is_counted() -> None:
 def test_an_answer_is_bounded() -> None:
     """A word that everything has gives so many of a kind, and counts the others."""
     known: list[PastScenario] = [result("pass", scenario=f"s{number}") for number in range(MAX_MATCHES + 5)]
-    group = build_search_page(known, (), (), (), query="about", here=paths.SEARCH).groups[0]
+    group = build_search_page(known, (), (), (), query="about", page_path=paths.SEARCH).groups[0]
     assert (len(group.entries), group.left) == (MAX_MATCHES, 5)
 
 
 def test_a_ticket_that_is_no_web_page_leads_to_the_deliveries() -> None:
     """A link from a server is followed only where it is http."""
-    page = build_search_page((), (), (), (told("javascript:alert(1)"),), query="", here=paths.SEARCH)
+    page = build_search_page((), (), (), (told("javascript:alert(1)"),), query="", page_path=paths.SEARCH)
     assert [one.href for group in page.groups for one in group.entries] == ["deliveries.html"]
 
 
@@ -223,5 +223,5 @@ def test_a_kind_with_many_answers_shows_some_and_opens_the_rest() -> None:
     assert shown.count("<li data-search>") == VISIBLE_ENTRIES
     assert behind.startswith("<summary>28 more</summary>")
     assert behind.count("<li data-search>") == 28
-    one_more = build_search_page(many[: VISIBLE_ENTRIES + 1], (), (), (), query="about", here=paths.SEARCH).groups[0]
+    one_more = build_search_page(many[: VISIBLE_ENTRIES + 1], (), (), (), query="about", page_path=paths.SEARCH).groups[0]
     assert not one_more.behind

@@ -57,24 +57,24 @@ class BinarySection(Struct, frozen=True, kw_only=True):
     rows: tuple[BuildRow, ...]
 
 
-def build_binary_sections(builds: Sequence[DeployedExecutable], *, here: str) -> tuple[BinarySection, ...]:
+def build_binary_sections(builds: Sequence[DeployedExecutable], *, page_path: str) -> tuple[BinarySection, ...]:
     """Build one page section for each binary name. ``builds`` must be sorted newest first.
 
     Of consecutive invocations that deployed the same bytes, only the first gets a table row.
     """
     names = dict.fromkeys(one.name for one in builds)
     return tuple(
-        _build_section(number, name, [one for one in builds if one.name == name], here=here)
+        _build_section(number, name, [one for one in builds if one.name == name], page_path=page_path)
         for number, name in enumerate(names, 1)
     )
 
 
-def _build_section(number: int, name: str, builds: Sequence[DeployedExecutable], *, here: str) -> BinarySection:
+def _build_section(number: int, name: str, builds: Sequence[DeployedExecutable], *, page_path: str) -> BinarySection:
     """Build the summary, size chart and table rows for one binary."""
     changed = [
         one for one, older in zip(builds, (*builds[1:], None), strict=True) if older is None or older.digest != one.digest
     ]
-    href = {one.invocation: paths.relative(paths.invocation_page(one.invocation), here=here) for one in builds}
+    href = {one.invocation: paths.relative(paths.invocation_page(one.invocation), page_path=page_path) for one in builds}
     display_name = one_line(name) or "(unnamed)"
     return BinarySection(
         number=number,
@@ -117,8 +117,10 @@ def _build_row(build: DeployedExecutable, previous: DeployedExecutable | None, h
     )
 
 
-def render_binaries_page(sources: DataSources, here: str, parameters: Mapping[str, str]) -> str:
+def render_binaries_page(sources: DataSources, page_path: str, parameters: Mapping[str, str]) -> str:
     """Render the Binaries page as HTML, from the recent invocations."""
     del parameters
     builds = sources.reader.executables([one.invocation for one in sources.reader.newest(RECENT_INVOCATIONS)])
-    return sources.page("binaries.html.j2", here=here, title="Binaries", binaries=build_binary_sections(builds, here=here))
+    return sources.page(
+        "binaries.html.j2", page_path=page_path, title="Binaries", binaries=build_binary_sections(builds, page_path=page_path)
+    )

@@ -89,7 +89,7 @@ class BackgroundGate(GateDecider):
         self._paused_ns = 0
         self._lock = threading.Lock()
         self._pending: Future[None] | None = None
-        self._held: _CachedDecision | None = None
+        self._cached: _CachedDecision | None = None
 
     def wrap_reader(self, reader: HistoryReader) -> HistoryReader:
         """Return a history reader that pauses while pages are being rendered."""
@@ -109,13 +109,13 @@ class BackgroundGate(GateDecider):
         key = (self._state(), inputs)
         for _ in range(2):  # the first pass may await an outdated computation
             with self._lock:
-                if self._held is not None and self._held.key == key and self._clock.monotonic_ns() < self._held.until:
-                    return self._held.answer(current=True)
+                if self._cached is not None and self._cached.key == key and self._clock.monotonic_ns() < self._cached.until:
+                    return self._cached.answer(current=True)
                 future = self._pending = self._pending or self._start_thread(key, compute)
             if not self._wait_briefly(future):
                 break
         with self._lock:
-            cached = self._held
+            cached = self._cached
         if cached is None:
             return DecisionSnapshot(current=False)
         return cached.answer(
@@ -151,7 +151,7 @@ class BackgroundGate(GateDecider):
         ended = self._clock.monotonic_ns()
         with self._lock:
             duration = ended - started - (self._paused_ns - paused)  # excludes pauses
-            self._held = _CachedDecision(key, decision, problem, duration=duration, ended=ended)
+            self._cached = _CachedDecision(key, decision, problem, duration=duration, ended=ended)
             self._too_slow = duration > _SKIP_WAIT_FACTOR * self._wait_s * 10**9
             self._pending = None
         future.set_result(None)

@@ -24,7 +24,7 @@ class HistoryVersions:
         self._state, self._changed = state, changed
         self._lock = threading.Lock()
         self._last_state: Hashable = None
-        self._moment: ChangeCursor | None = None
+        self._cursor: ChangeCursor | None = None
         self._version = 0
         self._changes: deque[frozenset[str] | None] = deque(maxlen=_MAX_VERSIONS)
 
@@ -35,12 +35,12 @@ class HistoryVersions:
         """
         state = self._state()
         with self._lock:
-            if self._moment is None or state != self._last_state:
-                changed = self._changed(self._moment)
+            if self._cursor is None or state != self._last_state:
+                changed = self._changed(self._cursor)
                 if changed.invocations is None or changed.invocations:
                     self._version += 1
                     self._changes.append(changed.invocations)
-                self._moment, self._last_state = changed.moment, state
+                self._cursor, self._last_state = changed.moment, state
             return self._version
 
     def since(self, version: int) -> frozenset[str] | None:

@@ -56,11 +56,11 @@ class CachedReader(OverviewReader):
     ) -> None:
         self._reader = reader
         versions = HistoryVersions(state, changed)
-        self._known, self._newest, self._results, self._instants, self._invocations, self._heads = (
+        self._known, self._newest, self._results, self._times, self._invocations, self._results_without_runs = (
             VersionedCache(versions, capacity=capacity) for capacity in (1, 64, 6, 1, 8, 8)
         )
         self._cells: InvocationCache[ResultCell] = InvocationCache(versions, capacity=_MAX_CELLS)
-        self._built: InvocationCache[DeployedExecutable] = InvocationCache(versions, capacity=_MAX_BINARIES)
+        self._executables: InvocationCache[DeployedExecutable] = InvocationCache(versions, capacity=_MAX_BINARIES)
 
     def known(self) -> tuple[PastScenario, ...]:
         """Return the newest result of each scenario, from the cache where possible."""
@@ -85,8 +85,8 @@ class CachedReader(OverviewReader):
 
     def invocation_times(self) -> tuple[int, ...]:
         """Return the start times of all invocations, from the cache where possible."""
-        instants: tuple[int, ...] = self._instants.answer("", self._reader.invocation_times)
-        return instants
+        times: tuple[int, ...] = self._times.answer("", self._reader.invocation_times)
+        return times
 
     def cells(self, invocations: Sequence[str]) -> tuple[ResultCell, ...]:
         """Return a summary of each scenario result in these invocations, from the cache where possible."""
@@ -94,7 +94,7 @@ class CachedReader(OverviewReader):
 
     def executables(self, invocations: Sequence[str]) -> tuple[DeployedExecutable, ...]:
         """Return the binaries that these invocations deployed, newest first, from the cache where possible."""
-        found = self._built.get_or_load(invocations, self._reader.executables)
+        found = self._executables.get_or_load(invocations, self._reader.executables)
         return tuple(sorted(found, key=lambda one: (one.at, one.invocation, one.name), reverse=True))
 
     def results(self, query: ResultQuery) -> tuple[PastScenario, ...]:
@@ -130,10 +130,10 @@ class CachedReader(OverviewReader):
 
     def results_without_runs(self, invocation: str) -> tuple[PastScenario, ...]:
         """Return an invocation's scenario results without their individual runs, from the cache where possible."""
-        heads: tuple[PastScenario, ...] = self._heads.answer(
+        results: tuple[PastScenario, ...] = self._results_without_runs.answer(
             invocation, lambda: self._reader.results_without_runs(invocation), _keep_unless_changed(invocation)
         )
-        return heads
+        return results
 
     def invocation(self, name: str) -> InvocationResults | None:
         """Return an invocation with its results, cached because the Compare page needs the newest ones every time."""

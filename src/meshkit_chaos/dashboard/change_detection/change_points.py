@@ -373,7 +373,9 @@ def _newton_step(values: _ScoreCounts, target: float, drawn: int, t: float, s: f
     return (ss * down_t - ts * down_s) / determinant, (tt * down_s - ts * down_t) / determinant
 
 
-def _build_change_point(scores: Sequence[float], test: _PValueTest, start: int, at: int, allowed: Sequence[int]) -> ChangePoint:
+def _build_change_point(
+    scores: Sequence[float], test: _PValueTest, start: int, index: int, allowed: Sequence[int]
+) -> ChangePoint:
     """Build the change point at a position, with its p-value and the range of positions that fit almost as well."""
     count = len(scores)
     sums = (0.0, *accumulate(scores))
@@ -385,17 +387,17 @@ def _build_change_point(scores: Sequence[float], test: _PValueTest, start: int, 
         offset = position - start
         return total_squares - _tail_deviation(sums, offset) ** 2 * count / (offset * (count - offset))
 
-    best = max(residual_squares(at), 0.0)
+    best = max(residual_squares(index), 0.0)
     fits = [
         position for position in candidates if count * (residual_squares(position) - best) <= _LOCATION_CRITICAL_VALUE * best
     ]
-    deviation = _tail_deviation(sums, at - start)
+    deviation = _tail_deviation(sums, index - start)
     return ChangePoint(
-        at=at,
-        earliest=min((at, *fits)),
-        latest=max((at, *fits)),
+        at=index,
+        earliest=min((index, *fits)),
+        latest=max((index, *fits)),
         start=start,
         end=start + count,
         up=deviation > 0,
-        p=min(1.0, 2 * len(candidates) * test(scores, at - start, deviation)),
+        p=min(1.0, 2 * len(candidates) * test(scores, index - start, deviation)),
     )

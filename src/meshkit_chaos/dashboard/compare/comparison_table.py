@@ -86,37 +86,37 @@ class ComparisonTable(Struct, frozen=True, kw_only=True):
 
 
 def compare_invocations(
-    title: str, before: InvocationResults | None, after: InvocationResults | None, *, here: str
+    title: str, before: InvocationResults | None, after: InvocationResults | None, *, page_path: str
 ) -> ComparisonTable:
     """Compare every scenario of two invocations. None stands for an invocation that does not exist."""
     compared = compare_results(before[1], after[1]) if before is not None and after is not None else ()
-    rows = tuple(_build_row(one, here=here) for one in compared)
+    rows = tuple(_build_row(one, page_path=page_path) for one in compared)
     changed = sum(row.changed for row in rows)
     return ComparisonTable(
         title=title,
         sentence=f"{changed} of {len(rows)} lines differ" if rows else "there are fewer than two invocations to compare",
         before=_format_heading(before),
         after=_format_heading(after),
-        before_href=_link_to_invocation(before, here=here),
-        after_href=_link_to_invocation(after, here=here),
+        before_href=_link_to_invocation(before, page_path=page_path),
+        after_href=_link_to_invocation(after, page_path=page_path),
         rows=rows,
     )
 
 
-def compare_runs(before: ResultAndRun, after: ResultAndRun, charts: tuple[RunChart, ...], *, here: str) -> ComparisonTable:
+def compare_runs(before: ResultAndRun, after: ResultAndRun, charts: tuple[RunChart, ...], *, page_path: str) -> ComparisonTable:
     """Compare two runs objective by objective. Runs of different scenarios have no row in common."""
     compared = compare_results(
         *([structs.replace(result, runs=(run,), verdict=run.verdict)] for result, run in (before, after))
     )
-    rows = tuple(_build_row(_with_run_verdicts(one, before, after), here=here) for one in compared)
+    rows = tuple(_build_row(_with_run_verdicts(one, before, after), page_path=page_path) for one in compared)
     changed = sum(row.changed for row in rows)
     return ComparisonTable(
         title="Two runs",
         sentence=f"{changed} of {len(rows)} lines differ",
         before=_format_run_name(before),
         after=_format_run_name(after),
-        before_href=paths.relative(paths.run_page(before[1].run), here=here),
-        after_href=paths.relative(paths.run_page(after[1].run), here=here),
+        before_href=paths.relative(paths.run_page(before[1].run), page_path=page_path),
+        after_href=paths.relative(paths.run_page(after[1].run), page_path=page_path),
         rows=rows,
         drawings=charts,
     )
@@ -167,11 +167,11 @@ def _with_run_verdicts(diff: ObjectiveDifference, before: ResultAndRun, after: R
     return structs.replace(diff, before=sides[0], after=sides[1], difference=", ".join([*([became] if became else []), *times]))
 
 
-def _build_row(diff: ObjectiveDifference, *, here: str) -> CompareRow:
+def _build_row(diff: ObjectiveDifference, *, page_path: str) -> CompareRow:
     """Build the table row for the difference in one objective."""
     return CompareRow(
         scenario=diff.scenario,
-        href=paths.relative(paths.scenario_page(diff.scenario), here=here),
+        href=paths.relative(paths.scenario_page(diff.scenario), page_path=page_path),
         objective=diff.objective,
         before=_format_side(diff.before),
         after=_format_side(diff.after),
@@ -196,9 +196,9 @@ def _format_run_name(entry: ResultAndRun) -> str:
     return f"{format_minute(result.at)} {format_build_name(result.subject)}, run {run.number}"
 
 
-def _link_to_invocation(results: InvocationResults | None, *, here: str) -> str:
+def _link_to_invocation(results: InvocationResults | None, *, page_path: str) -> str:
     """Return a relative link to the page of an invocation, or an empty string for None."""
-    return "" if results is None else paths.relative(paths.invocation_page(results[0].invocation), here=here)
+    return "" if results is None else paths.relative(paths.invocation_page(results[0].invocation), page_path=page_path)
 
 
 def _format_side(side: Side | None) -> ComparisonSide | None:

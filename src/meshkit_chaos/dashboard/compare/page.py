@@ -37,7 +37,7 @@ _RESULTS_BUDGET: Final = 2000
 _LEAST, _MOST = 5, 60
 
 
-def render_compare_page(sources: DataSources, here: str, parameters: Mapping[str, str]) -> str:
+def render_compare_page(sources: DataSources, page_path: str, parameters: Mapping[str, str]) -> str:
     """Render the Compare page as HTML, with the requested comparison or else the default comparisons.
 
     If a requested item does not exist, the page reports that.
@@ -46,9 +46,9 @@ def render_compare_page(sources: DataSources, here: str, parameters: Mapping[str
     known = _load_releases(sources)
     before, after = parameters.get("before", ""), parameters.get("after", "")
     comparisons = (
-        _requested_comparison(sources, here, before, after, known)
+        _requested_comparison(sources, page_path, before, after, known)
         if before and after
-        else _default_comparisons(sources, here, invocations, known)
+        else _default_comparisons(sources, page_path, invocations, known)
     )
     if not (before and after) and invocations:  # preselect what is shown
         other = _find_previous_build(invocations, _on_newest_branch(invocations)) or invocations[-1]
@@ -64,7 +64,7 @@ def render_compare_page(sources: DataSources, here: str, parameters: Mapping[str
     )
     return sources.page(
         "compare.html.j2",
-        here=here,
+        page_path=page_path,
         title="Compare",
         comparisons=truncate_comparisons(comparisons),
         choices=(*release_choices, *build_invocation_choices(invocations, before=before, after=after)),
@@ -73,7 +73,7 @@ def render_compare_page(sources: DataSources, here: str, parameters: Mapping[str
 
 
 def _default_comparisons(
-    sources: DataSources, here: str, invocations: Sequence[PastInvocation], all_releases: Sequence[Release]
+    sources: DataSources, page_path: str, invocations: Sequence[PastInvocation], all_releases: Sequence[Release]
 ) -> tuple[ComparisonTable, ...]:
     """Build the tables that the Compare page shows by default.
 
@@ -82,11 +82,13 @@ def _default_comparisons(
     """
     newest, on_branch = invocations[0] if invocations else None, _on_newest_branch(invocations)
     previous = _find_previous_build(invocations, on_branch)
-    first = compare_invocations("The newest build and the previous build", *_load_pair(sources, previous, newest), here=here)
+    first = compare_invocations(
+        "The newest build and the previous build", *_load_pair(sources, previous, newest), page_path=page_path
+    )
     return (
         first,
-        *_compare_with_last_pass(sources, here, on_branch, shown=previous),
-        *_compare_newest_release(sources, here, all_releases),
+        *_compare_with_last_pass(sources, page_path, on_branch, shown=previous),
+        *_compare_newest_release(sources, page_path, all_releases),
     )
 
 
@@ -109,7 +111,7 @@ def _load_pair(
 
 
 def _compare_with_last_pass(
-    sources: DataSources, here: str, invocations: Sequence[PastInvocation], *, shown: PastInvocation | None
+    sources: DataSources, page_path: str, invocations: Sequence[PastInvocation], *, shown: PastInvocation | None
 ) -> tuple[ComparisonTable, ...]:
     """Build the table that compares the newest nightly run with the last one that passed.
 
@@ -133,27 +135,29 @@ def _compare_with_last_pass(
         return (ComparisonTable(title=title, sentence=f"none of the newest {len(invocations)} invocations{suffix} passed"),)
     if shown is not None and good.invocation == shown.invocation:
         return (ComparisonTable(title=title, sentence="the last passing run is the previous build, which is compared above"),)
-    return (drop_unchanged_rows(compare_invocations(title, *_load_pair(sources, good, invocations[0]), here=here)),)
+    return (drop_unchanged_rows(compare_invocations(title, *_load_pair(sources, good, invocations[0]), page_path=page_path)),)
 
 
-def _compare_newest_release(sources: DataSources, here: str, all_releases: Sequence[Release]) -> tuple[ComparisonTable, ...]:
+def _compare_newest_release(
+    sources: DataSources, page_path: str, all_releases: Sequence[Release]
+) -> tuple[ComparisonTable, ...]:
     """Compare the newest release with the previous release, and with the best earlier release if that differs."""
     title = "The newest release and the previous release"
     if len(all_releases) < 2:
         return (ComparisonTable(title=title, sentence="there are fewer than two releases to compare"),)
     loaded = _load_release_results(sources, all_releases)
-    comparisons = [drop_unchanged_rows(compare_releases(title, loaded[1], loaded[0], here=here))]
+    comparisons = [drop_unchanged_rows(compare_releases(title, loaded[1], loaded[0], page_path=page_path))]
     best = find_best_release(loaded[1:])
     if best is not None and best is not loaded[1]:
         best_title = "The newest release and the best one"
         comparisons.append(
-            drop_unchanged_rows(compare_releases(best_title, best, loaded[0], here=here, pool_size=len(loaded) - 1))
+            drop_unchanged_rows(compare_releases(best_title, best, loaded[0], page_path=page_path, pool_size=len(loaded) - 1))
         )
     return tuple(comparisons)
 
 
 def _requested_comparison(
-    sources: DataSources, here: str, before: str, after: str, all_releases: Sequence[Release]
+    sources: DataSources, page_path: str, before: str, after: str, all_releases: Sequence[Release]
 ) -> tuple[ComparisonTable, ...]:
     """Compare the two releases, runs or invocations that ``before`` and ``after`` name."""
     if before.startswith(RELEASE_PREFIX) and after.startswith(RELEASE_PREFIX):
@@ -161,19 +165,21 @@ def _requested_comparison(
         old, new = found
         if old is None or new is None:
             return (ComparisonTable(title="Two releases", sentence="at least one of them was not found"),)
-        return (compare_releases("Two releases", *_load_release_results(sources, (old, new)), here=here),)
+        return (compare_releases("Two releases", *_load_release_results(sources, (old, new)), page_path=page_path),)
     if before.startswith(RUN_PREFIX) and after.startswith(RUN_PREFIX):
-        return (_compare_runs_by_id(sources, here, before.removeprefix(RUN_PREFIX), after.removeprefix(RUN_PREFIX)),)
+        return (_compare_runs_by_id(sources, page_path, before.removeprefix(RUN_PREFIX), after.removeprefix(RUN_PREFIX)),)
     loaded = [sources.reader.invocation(name) for name in (before, after)]
-    return (compare_invocations("Two invocations", loaded[0], loaded[1], here=here),)
+    return (compare_invocations("Two invocations", loaded[0], loaded[1], page_path=page_path),)
 
 
-def _compare_runs_by_id(sources: DataSources, here: str, before: str, after: str) -> ComparisonTable:
+def _compare_runs_by_id(sources: DataSources, page_path: str, before: str, after: str) -> ComparisonTable:
     """Compare two runs, including their charts, or return a note if either does not exist."""
     first, second = _find_run(sources, before), _find_run(sources, after)
     if first is None or second is None:
         return ComparisonTable(title="Two runs", sentence="at least one of them was not found")
-    return compare_runs(first, second, tuple(_load_run_chart(sources, here, one) for one in (first, second)), here=here)
+    return compare_runs(
+        first, second, tuple(_load_run_chart(sources, page_path, one) for one in (first, second)), page_path=page_path
+    )
 
 
 def _find_run(sources: DataSources, run: str) -> ResultAndRun | None:
@@ -184,14 +190,14 @@ def _find_run(sources: DataSources, run: str) -> ResultAndRun | None:
     return next(((result, one) for result in results for one in result.runs if one.run == run), None)
 
 
-def _load_run_chart(sources: DataSources, here: str, entry: ResultAndRun) -> RunChart:
+def _load_run_chart(sources: DataSources, page_path: str, entry: ResultAndRun) -> RunChart:
     """Open the evidence of a run and build its chart for the comparison."""
     result, run = entry
     with sources.opened(result.invocation) as (results, missing):
-        page = build_run_page(result, run, results, here=here, missing=missing)
+        page = build_run_page(result, run, results, page_path=page_path, missing=missing)
     return RunChart(
         name=f"{page.title}, {page.when}",
-        href=paths.relative(paths.run_page(run.run), here=here),
+        href=paths.relative(paths.run_page(run.run), page_path=page_path),
         verdict=run.verdict,
         view=page.view,
         missing=page.missing,

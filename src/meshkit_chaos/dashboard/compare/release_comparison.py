@@ -56,7 +56,7 @@ def find_best_release(candidates: Sequence[ReleaseResults]) -> ReleaseResults | 
 
 
 def compare_releases(
-    title: str, before: ReleaseResults, after: ReleaseResults, *, here: str, pool_size: int = 1
+    title: str, before: ReleaseResults, after: ReleaseResults, *, page_path: str, pool_size: int = 1
 ) -> ComparisonTable:
     """Compare two releases, with one row for each scenario that has a result in either. Differences come first.
 
@@ -66,15 +66,15 @@ def compare_releases(
     old, new = before.by_scenario(), after.by_scenario()
     names = sorted({*old, *new})
     level = SIGNIFICANCE_LEVEL / max(1, len(names) * _TESTS_PER_SCENARIO * _DIRECTIONS * pool_size)
-    rows = [_build_row(name, old.get(name, ()), new.get(name, ()), level=level, here=here) for name in names]
+    rows = [_build_row(name, old.get(name, ()), new.get(name, ()), level=level, page_path=page_path) for name in names]
     changed = sum(row.changed for row in rows)
     return ComparisonTable(
         title=title,
         sentence=f"{changed} of {len(rows)} scenarios differ significantly" if rows else "neither release has a valid result",
         before=_format_heading(before),
         after=_format_heading(after),
-        before_href=_link_to_release(before, here=here),
-        after_href=_link_to_release(after, here=here),
+        before_href=_link_to_release(before, page_path=page_path),
+        after_href=_link_to_release(after, page_path=page_path),
         rows=tuple(sorted(rows, key=lambda row: not row.changed)),
     )
 
@@ -84,12 +84,14 @@ def _format_heading(results: ReleaseResults) -> str:
     return f"{results.release.name}, {len(results.decided)} results"
 
 
-def _link_to_release(results: ReleaseResults, *, here: str) -> str:
+def _link_to_release(results: ReleaseResults, *, page_path: str) -> str:
     """Return a relative link to the newest invocation of a release."""
-    return paths.relative(paths.invocation_page(results.release.invocations[0].invocation), here=here)
+    return paths.relative(paths.invocation_page(results.release.invocations[0].invocation), page_path=page_path)
 
 
-def _build_row(scenario: str, old: Sequence[ResultCell], new: Sequence[ResultCell], *, level: float, here: str) -> CompareRow:
+def _build_row(
+    scenario: str, old: Sequence[ResultCell], new: Sequence[ResultCell], *, level: float, page_path: str
+) -> CompareRow:
     """Build the table row that compares one scenario's failure rate and times in two releases."""
     objective = _most_timed_objective((*old, *new))
     before, after = _time_intervals(old, objective), _time_intervals(new, objective)
@@ -99,7 +101,7 @@ def _build_row(scenario: str, old: Sequence[ResultCell], new: Sequence[ResultCel
     missing = not old or not new
     return CompareRow(
         scenario=scenario,
-        href=paths.relative(paths.scenario_page(scenario), here=here),
+        href=paths.relative(paths.scenario_page(scenario), page_path=page_path),
         objective="",
         before=_summarize_side(old, before),
         after=_summarize_side(new, after),

@@ -91,7 +91,7 @@ def build_coverage_matrix(
     kinds: Sequence[str],
     *,
     now: int,
-    here: str,
+    page_path: str,
     max_ages: Mapping[str, Duration] | None = None,
     environment_class: str = "",
 ) -> CoverageMatrix:
@@ -114,7 +114,7 @@ def build_coverage_matrix(
     all_kinds = tuple(dict.fromkeys((*kinds, *sorted({kind for _, kind in newest}))))
     tested_kinds = tuple(kind for kind in all_kinds if any((module, kind) in newest for module in modules))
     rows = tuple(
-        _build_row(module, tested_kinds, newest, now=now, here=here, max_age=limits.get(key, MAX_AGE))
+        _build_row(module, tested_kinds, newest, now=now, page_path=page_path, max_age=limits.get(key, MAX_AGE))
         for key, module in sorted(modules.items(), key=lambda item: item[1])
     )
     exercised = sum(row.exercised for row in rows)
@@ -131,11 +131,11 @@ def build_coverage_matrix(
     )
 
 
-def _summarize_coverage(exercised: int, cells: int, old: int, environment_class: str) -> str:
+def _summarize_coverage(exercised: int, total: int, old: int, environment_class: str) -> str:
     """Describe how many combinations of module and fault were tested, and how many of the tests are too old."""
     where = f" in an environment of class {one_line(environment_class)}, as the policy requires" if environment_class else ""
     aged = f", but the results for {old} of them are too old" if old else ""
-    return f"{exercised} of {format_count(cells, 'combination')} tested so far{where}{aged}"
+    return f"{exercised} of {format_count(total, 'combination')} tested so far{where}{aged}"
 
 
 def _build_row(
@@ -144,12 +144,12 @@ def _build_row(
     newest: Mapping[tuple[str, str], PastScenario],
     *,
     now: int,
-    here: str,
+    page_path: str,
     max_age: Duration,
 ) -> CoverageRow:
     """Build the coverage row of one module from the newest result for each pair of module and kind of fault."""
     proofs = tuple(
-        _build_cell(kind, newest.get((name_key(module), kind)), now=now, here=here, max_age=max_age) for kind in kinds
+        _build_cell(kind, newest.get((name_key(module), kind)), now=now, page_path=page_path, max_age=max_age) for kind in kinds
     )
     return CoverageRow(
         module=module,
@@ -160,7 +160,7 @@ def _build_row(
     )
 
 
-def _build_cell(kind: str, result: PastScenario | None, *, now: int, here: str, max_age: Duration) -> CoverageCell:
+def _build_cell(kind: str, result: PastScenario | None, *, now: int, page_path: str, max_age: Duration) -> CoverageCell:
     """Build the coverage cell for one kind of fault from its newest result, classifying the result by age."""
     if result is None:
         return CoverageCell(kind=kind)
@@ -172,11 +172,11 @@ def _build_cell(kind: str, result: PastScenario | None, *, now: int, here: str, 
         days=max(0, now // _DAY_NS - result.at // _DAY_NS),
         verdict=result.verdict,
         scenario=result.scenario,
-        href=paths.relative(paths.scenario_page(result.scenario), here=here),
+        href=paths.relative(paths.scenario_page(result.scenario), page_path=page_path),
     )
 
 
-def render_coverage_page(sources: DataSources, here: str, parameters: Mapping[str, str]) -> str:
+def render_coverage_page(sources: DataSources, page_path: str, parameters: Mapping[str, str]) -> str:
     """Render the Coverage page as HTML.
 
     If the policy sets a maximum age for tests, only the results that the gate accepts as tests are counted.
@@ -195,8 +195,8 @@ def render_coverage_page(sources: DataSources, here: str, parameters: Mapping[st
         sources.reader.known(),
         tuple(CATALOGUE),
         now=sources.clock.wall_ns(),
-        here=here,
+        page_path=page_path,
         max_ages=policy.exercised_within if policy is not None else None,
         environment_class=required_class,
     )
-    return sources.page("coverage.html.j2", here=here, title="Coverage", coverage=matrix)
+    return sources.page("coverage.html.j2", page_path=page_path, title="Coverage", coverage=matrix)

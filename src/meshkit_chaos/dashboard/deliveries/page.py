@@ -226,22 +226,22 @@ def _describe_receipt(state: DisplayState, receipt: Receipt) -> str:
     return receipt.did if receipt.shown else f"{receipt.did}, but the channel does not confirm that it is shown"
 
 
-def render_deliveries_page(sources: DataSources, here: str, parameters: Mapping[str, str]) -> str:
+def render_deliveries_page(sources: DataSources, page_path: str, parameters: Mapping[str, str]) -> str:
     """Render the first page of the list of deliveries as HTML."""
     del parameters
-    text = _render_part(sources, here, 1)
+    text = _render_part(sources, page_path, 1)
     assert text is not None, "there is always a first part"
     return text
 
 
-def render_deliveries_subpage(sources: DataSources, here: str, name: str, parameters: Mapping[str, str]) -> str | None:
+def render_deliveries_subpage(sources: DataSources, page_path: str, name: str, parameters: Mapping[str, str]) -> str | None:
     """Render the page with this file name in the ``deliveries`` directory, or return None if there is none.
 
     The first page is not in that directory.
     """
     del parameters
     part = paths.parse_deliveries_name(name)
-    return None if part is None else _render_part(sources, here, part)
+    return None if part is None else _render_part(sources, page_path, part)
 
 
 def render_all_deliveries_subpages(sources: DataSources) -> Iterator[tuple[str, str]]:
@@ -252,7 +252,7 @@ def render_all_deliveries_subpages(sources: DataSources) -> Iterator[tuple[str, 
         part += 1
 
 
-def _render_part(sources: DataSources, here: str, part: int) -> str | None:
+def _render_part(sources: DataSources, page_path: str, part: int) -> str | None:
     """Render page number ``part`` of the deliveries as HTML, or return None if there is no such page."""
     recent = sources.deliveries(NEWEST_DELIVERIES)
     view = build_deliveries_page(recent, part=part)
@@ -261,12 +261,12 @@ def _render_part(sources: DataSources, here: str, part: int) -> str | None:
     numbers = range(1, view.parts + 1) if view.parts > 1 else ()
     return sources.page(
         "deliveries.html.j2",
-        here=here,
+        page_path=page_path,
         title="Deliveries" if part == 1 else f"Deliveries, part {part}",
         deliveries=view,
         part=part,
         served=sources.settings.served,
-        search=paths.relative(paths.SEARCH, here=here),
-        numbered=[(number, paths.relative(paths.deliveries_page(number), here=here)) for number in numbers],
+        search=paths.relative(paths.SEARCH, page_path=page_path),
+        numbered=[(number, paths.relative(paths.deliveries_page(number), page_path=page_path)) for number in numbers],
         kept=NEWEST_DELIVERIES if len(recent) >= NEWEST_DELIVERIES and part == view.parts else None,
     )

@@ -96,7 +96,7 @@ def build_gate_page(
     chain: VerifiedLog | None,
     *,
     now: int,
-    here: str,
+    page_path: str,
     known: AbstractSet[str],
     stored: Sequence[Decision] = (),
 ) -> GatePage:
@@ -115,7 +115,7 @@ def build_gate_page(
         headline=format_headline(decision) if decision is not None else "",
         open=decision.open if decision is not None else False,
         subject=describe_candidate(decision) if decision is not None else "",
-        items=tuple(_build_item_row(item, here=here, known=known) for item in items),
+        items=tuple(_build_item_row(item, page_path=page_path, with_page=known) for item in items),
         notes=_collect_notes(decision) if decision is not None else (),
         overrides=tuple(sorted(rows, key=lambda one: one.expires, reverse=True)),
         log=build_decision_log(chain, stored),
@@ -141,7 +141,7 @@ def find_waived_scenarios(entries: Sequence[LogEntry]) -> frozenset[tuple[str, s
     return frozenset(found)
 
 
-def _build_item_row(item: Item, *, here: str, known: AbstractSet[str]) -> DecisionItemRow:
+def _build_item_row(item: Item, *, page_path: str, with_page: AbstractSet[str]) -> DecisionItemRow:
     """Build the table row for one check in the release gate's decision, such as one scenario under one requirement.
 
     The row links to its scenario if that is in ``with_page``, the scenarios that have a dashboard page.
@@ -151,7 +151,7 @@ def _build_item_row(item: Item, *, here: str, known: AbstractSet[str]) -> Decisi
         tone = "invalid" if item.code == "waived" else "pass"
     return DecisionItemRow(
         about=item_name(item),
-        href=paths.relative(paths.scenario_page(item.scenario), here=here) if item.scenario in known else "",
+        href=paths.relative(paths.scenario_page(item.scenario), page_path=page_path) if item.scenario in with_page else "",
         tone=tone,
         code=item.code,
         sentence=one_line(item.sentence),
@@ -226,7 +226,7 @@ def _build_unlisted_override_row(override: Override, *, now: int) -> OverrideRow
     return structs.replace(_build_override_row(override, {}, now=now, read_from_ref=False), state="not in the file", use=use)
 
 
-def render_gate_page(sources: DataSources, here: str, parameters: Mapping[str, str]) -> str:
+def render_gate_page(sources: DataSources, page_path: str, parameters: Mapping[str, str]) -> str:
     """Render the Gate page as HTML."""
     del parameters
     now = sources.clock.wall_ns()
@@ -234,5 +234,7 @@ def render_gate_page(sources: DataSources, here: str, parameters: Mapping[str, s
     snapshot = sources.decision_snapshot(overrides)
     known = {one.scenario for one in sources.reader.known()}
     stored = sources.gate_files.decisions()
-    view = build_gate_page(snapshot.decision, overrides, sources.gate_log(), now=now, here=here, known=known, stored=stored)
-    return sources.page("gate.html.j2", here=here, title="Gate", gate=view, deciding=not snapshot.current)
+    view = build_gate_page(
+        snapshot.decision, overrides, sources.gate_log(), now=now, page_path=page_path, known=known, stored=stored
+    )
+    return sources.page("gate.html.j2", page_path=page_path, title="Gate", gate=view, deciding=not snapshot.current)

@@ -39,23 +39,23 @@ class GridLinks(Struct, frozen=True, kw_only=True):
     following: str = ""
 
 
-def render_grid_page(sources: DataSources, here: str, parameters: Mapping[str, str]) -> str:
+def render_grid_page(sources: DataSources, page_path: str, parameters: Mapping[str, str]) -> str:
     """Render the Grid page (results by scenario and nightly run) that the query parameters select, as HTML.
 
     If there is no such page, the newest nightly runs are shown.
     """
     query = parameters.get("q", "")[:MAX_QUERY_LENGTH]
     html = _render_part(
-        sources, here, _parse_int_parameter(parameters, "before"), _parse_int_parameter(parameters, "part") or 1, query
+        sources, page_path, _parse_int_parameter(parameters, "before"), _parse_int_parameter(parameters, "part") or 1, query
     )
-    return html if html is not None else _render_part(sources, here, None, 1, query) or ""
+    return html if html is not None else _render_part(sources, page_path, None, 1, query) or ""
 
 
-def render_grid_subpage(sources: DataSources, here: str, name: str, parameters: Mapping[str, str]) -> str | None:
+def render_grid_subpage(sources: DataSources, page_path: str, name: str, parameters: Mapping[str, str]) -> str | None:
     """Render a further page of the results grid, given its file name in the ``grid`` directory, or return None if none."""
     del parameters
     parsed = paths.parse_grid_name(name)
-    return None if parsed is None else _render_part(sources, here, *parsed, "")
+    return None if parsed is None else _render_part(sources, page_path, *parsed, "")
 
 
 def render_all_grid_subpages(sources: DataSources) -> Iterator[tuple[str, str]]:
@@ -67,7 +67,7 @@ def render_all_grid_subpages(sources: DataSources) -> Iterator[tuple[str, str]]:
             part += 1
 
 
-def _render_part(sources: DataSources, here: str, before: int | None, part: int, query: str) -> str | None:
+def _render_part(sources: DataSources, page_path: str, before: int | None, part: int, query: str) -> str | None:
     """Render the grid of results for the nightly runs before a timestamp, or return None if there is no such page.
 
     ``part`` selects a page of rows. Only rows that contain all words of ``query`` are included.
@@ -82,7 +82,7 @@ def _render_part(sources: DataSources, here: str, before: int | None, part: int,
         columns,
         cells,
         sources.reader.known(),
-        here=here,
+        page_path=page_path,
         waived=find_waived_scenarios(sources.log_entries()),
         part=part,
         query=query,
@@ -91,29 +91,33 @@ def _render_part(sources: DataSources, here: str, before: int | None, part: int,
         return None
     return sources.page(
         "grid.html.j2",
-        here=here,
+        page_path=page_path,
         title="Grid" if before is None else f"Grid up to {format_day(columns[0].at)}",
         grid=table,
         served=sources.settings.served,
-        action=paths.relative(paths.GRID, here=here),
-        search=paths.relative(paths.SEARCH, here=here),
+        action=paths.relative(paths.GRID, page_path=page_path),
+        search=paths.relative(paths.SEARCH, page_path=page_path),
         before=before,
         sought=query,
         distrust=sources.log_warning(),
-        unclean=build_environment_warnings(sources.environments(), here=here) if before is None else (),
-        elsewhere=_build_pagination_links(span, table, here=here, before=before, query=query),
+        unclean=build_environment_warnings(sources.environments(), page_path=page_path) if before is None else (),
+        elsewhere=_build_pagination_links(span, table, page_path=page_path, before=before, query=query),
     )
 
 
-def _build_pagination_links(span: PageSpan, table: Grid, *, here: str, before: int | None, query: str) -> GridLinks:
+def _build_pagination_links(span: PageSpan, table: Grid, *, page_path: str, before: int | None, query: str) -> GridLinks:
     """Build the links to older and newer nightly runs, and to the other parts of the grid."""
 
     def link_to(timestamp: int | None, part: int) -> str:
         """Return the relative link to one part of the grid before a timestamp, preserving the search text."""
         if not query:
-            return paths.relative(paths.grid_page(timestamp, part), here=here)
+            return paths.relative(paths.grid_page(timestamp, part), page_path=page_path)
         arguments = {"before": timestamp, "part": part, "q": query}
-        return paths.relative(paths.GRID, here=here) + "?" + urlencode({key: one for key, one in arguments.items() if one})
+        return (
+            paths.relative(paths.GRID, page_path=page_path)
+            + "?"
+            + urlencode({key: one for key, one in arguments.items() if one})
+        )
 
     return GridLinks(
         older=link_to(span.older, 1) if span.older is not None else "",

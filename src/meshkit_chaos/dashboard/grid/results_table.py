@@ -118,7 +118,7 @@ def build_grid(
     cells: Iterable[ResultCell],
     known: Sequence[PastScenario],
     *,
-    here: str,
+    page_path: str,
     waived: AbstractSet[tuple[str, str]] = frozenset(),
     part: int = 1,
     query: str = "",
@@ -150,7 +150,7 @@ def build_grid(
     )
     pages = paginate_rows([_estimate_row_bytes(name, names.get(name), len(nights)) for _, name in order])
     shown = order[pages[part - 1]] if 0 < part <= len(pages) else []
-    columns = [_build_column(night, simulated=index in simulated, here=here) for index, night in enumerate(nights)]
+    columns = [_build_column(night, simulated=index in simulated, page_path=page_path) for index, night in enumerate(nights)]
     branches = _blank_if_uniform([format_branch_name(night.subject) if not night.missing else "" for night in nights])
     class_labels = _blank_if_uniform([_describe_environment_classes(group) for group in classes])
     clusters = _blank_if_uniform([cluster_of(night) for night in nights])
@@ -160,7 +160,8 @@ def build_grid(
             for one, branch, class_label, cluster in zip(columns, branches, class_labels, clusters, strict=True)
         ),
         rows=tuple(
-            _build_row(name, names.get(name), nights, cells_by_scenario[name], here=here, waived=waived) for _, name in shown
+            _build_row(name, names.get(name), nights, cells_by_scenario[name], page_path=page_path, waived=waived)
+            for _, name in shown
         ),
         scenarios=len(order),
         part=part,
@@ -178,11 +179,11 @@ def _describe_environment_classes(classes: AbstractSet[str]) -> str:
     return next(iter(classes), "") if len(classes) < 2 else f"{len(classes)} environments"
 
 
-def _row_sort_key(name: str, row: Mapping[int, Sequence[ResultCell]], known: PastScenario | None) -> tuple[int, int, int, str]:
+def _row_sort_key(name: str, row: Mapping[int, Sequence[ResultCell]], latest: PastScenario | None) -> tuple[int, int, int, str]:
     """Return a key that sorts scenarios by newest status, then by most recent problem, then by severity."""
     ranks = [_RANK[_cell_status(row[index])] for index in sorted(row)]
     since = next((index for index, rank in enumerate(ranks) if rank < URGENCY["pass"]), _NEVER)
-    severity = _SEVERITIES.index(known.severity) if known is not None and known.severity in _SEVERITIES else 0
+    severity = _SEVERITIES.index(latest.severity) if latest is not None and latest.severity in _SEVERITIES else 0
     return (ranks[0] if ranks else _RANK["none"], since, severity, name)
 
 
@@ -205,15 +206,15 @@ def _worst_result(results: Sequence[ResultCell]) -> ResultCell:
     return results[0] if len(results) == 1 else min(results, key=lambda cell: URGENCY[cell.verdict])
 
 
-def _build_search_text(name: str, known: PastScenario | None, newest: CellStatus) -> str:
+def _build_search_text(name: str, latest: PastScenario | None, newest: CellStatus) -> str:
     """Return the normalized text of a scenario's row that search words are matched against."""
-    details = (known.title, known.owner, known.severity, *known.modules) if known is not None else ()
+    details = (latest.title, latest.owner, latest.severity, *latest.modules) if latest is not None else ()
     return name_key(" ".join((name, newest, *details)))
 
 
-def _estimate_row_bytes(name: str, known: PastScenario | None, columns: int) -> int:
+def _estimate_row_bytes(name: str, latest: PastScenario | None, columns: int) -> int:
     """Estimate the size of a scenario's row in the HTML page, in bytes."""
-    heading = 3 * len(_build_search_text(name, known, "inconclusive").encode(errors="replace"))
+    heading = 3 * len(_build_search_text(name, latest, "inconclusive").encode(errors="replace"))
     return 400 + heading + columns * (_CELL_BYTES + len(encode_name(name)))
 
 
@@ -223,32 +224,34 @@ _CELL_BYTES: Final = 310
 
 def _build_row(
     name: str,
-    known: PastScenario | None,
+    latest: PastScenario | None,
     nights: Sequence[NightColumn],
     by_column: Mapping[int, Sequence[ResultCell]],
     *,
-    here: str,
+    page_path: str,
     waived: AbstractSet[tuple[str, str]],
 ) -> GridRow:
     """Build the grid row of one scenario, marking the cells whose failures the gate waived."""
-    plain_cells = (_build_cell(name, night, by_column.get(index, ()), here=here) for index, night in enumerate(nights))
+    plain_cells = (
+        _build_cell(name, night, by_column.get(index, ()), page_path=page_path) for index, night in enumerate(nights)
+    )
     cells = tuple(
         structs.replace(cell, waived=(night.subject.get("commit", ""), name) in waived and cell.shown not in ("pass", "none"))
         for cell, night in zip(plain_cells, nights, strict=True)
     )
     return GridRow(
         scenario=name,
-        title=(known.title if known else "") or name,
-        href=paths.relative(paths.scenario_page(name), here=here) if known else "",
-        owner=known.owner if known else "",
-        severity=known.severity if known else "",
-        modules=known.modules if known else (),
+        title=(latest.title if latest else "") or name,
+        href=paths.relative(paths.scenario_page(name), page_path=page_path) if latest else "",
+        owner=latest.owner if latest else "",
+        severity=latest.severity if latest else "",
+        modules=latest.modules if latest else (),
         newest=_newest_status(by_column),
         cells=cells,
     )
 
 
-def _build_cell(name: str, night: NightColumn, results: Sequence[ResultCell], *, here: str) -> GridCell:
+def _build_cell(name: str, night: NightColumn, results: Sequence[ResultCell], *, page_path: str) -> GridCell:
     """Build the grid cell of one scenario in one nightly run, from the worst of its results."""
     if night.missing:
         missed = "the nightly run" if night.missed < 2 else f"{night.missed} nightly runs up to this date"
@@ -267,15 +270,15 @@ def _build_cell(name: str, night: NightColumn, results: Sequence[ResultCell], *,
         words=f"{format_day(worst.at)}: {VERDICT_LABELS[worst.verdict].lower()}{format_time_suffix(worst)}"
         f"{simulated}{flaky}{invalid_note}{count_note}",
         time=format_time_bound(worst),
-        href=paths.relative(paths.invocation_page(worst.invocation), here=here) + "#" + paths.scenario_anchor(name),
+        href=paths.relative(paths.invocation_page(worst.invocation), page_path=page_path) + "#" + paths.scenario_anchor(name),
         flaky=worst.flaky,
         set_aside=not worst.counts,
     )
 
 
-def _build_column(night: NightColumn, *, simulated: bool, here: str) -> GridColumn:
+def _build_column(night: NightColumn, *, simulated: bool, page_path: str) -> GridColumn:
     """Build the column heading for one nightly run."""
-    href = paths.relative(paths.invocation_page(night.invocations[0]), here=here) if night.invocations else ""
+    href = paths.relative(paths.invocation_page(night.invocations[0]), page_path=page_path) if night.invocations else ""
     gap_text = "did not run" if night.missed < 2 else f"{night.missed} nightly runs missed"
     subject = short_subject_name(night.subject)
     return GridColumn(

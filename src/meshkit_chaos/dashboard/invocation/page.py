@@ -84,7 +84,7 @@ class InvocationPage(Struct, frozen=True, kw_only=True):
     left_out: int = 0
 
 
-def build_invocation_page(invocation: PastInvocation, results: Sequence[PastScenario], *, here: str) -> InvocationPage:
+def build_invocation_page(invocation: PastInvocation, results: Sequence[PastScenario], *, page_path: str) -> InvocationPage:
     """Build the values for the page of an invocation, with the worst results first."""
     ordered = sorted(results, key=lambda one: (URGENCY[one.verdict], one.scenario))
     with_result = {one.scenario for one in results}
@@ -102,8 +102,8 @@ def build_invocation_page(invocation: PastInvocation, results: Sequence[PastScen
         dirty=invocation.environment == "dirty",
         subject=tuple(sorted(invocation.subject.items())),
         lost=tuple(name for name in invocation.announced if name not in with_result),
-        blocks=tuple(_build_scenario_section(one, here=here) for one in ordered[:detailed]),
-        lines=tuple(_build_scenario_section(one, here=here) for one in ordered[detailed : detailed + brief]),
+        blocks=tuple(_build_scenario_section(one, page_path=page_path) for one in ordered[:detailed]),
+        lines=tuple(_build_scenario_section(one, page_path=page_path) for one in ordered[detailed : detailed + brief]),
         left_out=len(ordered) - detailed - brief,
     )
 
@@ -121,26 +121,26 @@ def _estimate_section_bytes(result: PastScenario) -> int:
     return _LINE_BYTES + 3 * len(result.title) + len(result.sentence) + len(result.runs) * _RUN_BYTES + sum(sizes)
 
 
-def _build_scenario_section(result: PastScenario, *, here: str) -> ScenarioSection:
+def _build_scenario_section(result: PastScenario, *, page_path: str) -> ScenarioSection:
     """Build the section that shows one scenario's result and runs on the dashboard page of an invocation."""
     return ScenarioSection(
         anchor=paths.scenario_anchor(result.scenario),
         scenario=result.scenario,
-        href=paths.relative(paths.scenario_page(result.scenario), here=here),
+        href=paths.relative(paths.scenario_page(result.scenario), page_path=page_path),
         title=result.title or result.scenario,
         verdict=result.verdict,
         sentence=result.sentence,
         flaky=result.flaky,
         set_aside=not result.counts,
-        runs=tuple(_build_run_row(run, here=here) for run in result.runs),
+        runs=tuple(_build_run_row(run, page_path=page_path) for run in result.runs),
     )
 
 
-def _build_run_row(run: PastRun, *, here: str) -> RunRow:
+def _build_run_row(run: PastRun, *, page_path: str) -> RunRow:
     """Build the row that shows one run and its objectives on the dashboard page of an invocation."""
     return RunRow(
         run=run.run,
-        href=paths.relative(paths.run_page(run.run), here=here),
+        href=paths.relative(paths.run_page(run.run), page_path=page_path),
         verdict=run.verdict,
         outcome=run.outcome,
         environment=run.environment,
@@ -165,20 +165,20 @@ def _build_objective_row(objective: PastObjective) -> ObjectiveRow:
     )
 
 
-def render_invocation_page(sources: DataSources, here: str, name: str, parameters: Mapping[str, str]) -> str | None:
+def render_invocation_page(sources: DataSources, page_path: str, name: str, parameters: Mapping[str, str]) -> str | None:
     """Render the page of the invocation with the id ``name`` as HTML, or return None if it does not exist."""
     del parameters
     found = sources.reader.invocation(name)
     if found is None:
         return None
-    return render_loaded_invocation(sources, here, found)
+    return render_loaded_invocation(sources, page_path, found)
 
 
-def render_loaded_invocation(sources: DataSources, here: str, results: InvocationResults) -> str:
+def render_loaded_invocation(sources: DataSources, page_path: str, results: InvocationResults) -> str:
     """Render the page of an invocation as HTML, from results that are already loaded."""
-    view = build_invocation_page(*results, here=here)
-    grid_link = paths.relative(paths.GRID, here=here)
-    evidence_link = paths.evidence_url(results[0].invocation, here=here) if sources.settings.served else ""
+    view = build_invocation_page(*results, page_path=page_path)
+    grid_link = paths.relative(paths.GRID, page_path=page_path)
+    evidence_link = paths.evidence_url(results[0].invocation, page_path=page_path) if sources.settings.served else ""
     return sources.page(
-        "invocation.html.j2", here=here, title=view.sentence, invocation=view, evidence=evidence_link, grid=grid_link
+        "invocation.html.j2", page_path=page_path, title=view.sentence, invocation=view, evidence=evidence_link, grid=grid_link
     )

@@ -74,14 +74,14 @@ def load_latest_results(reader: OverviewReader, invocations: Sequence[PastInvoca
 
 
 def _build_status(
-    name: str, known: PastScenario | None, result: PastScenario | None, passed: int | None, *, lost: bool
+    name: str, latest: PastScenario | None, result: PastScenario | None, passed_at: int | None, *, lost: bool
 ) -> Latest:
     """Build the current status of one scenario from the ``result`` that determines it and the time of its last pass.
 
     ``latest`` is its newest result, valid or not. ``lost`` is true if the newest invocation that scheduled the scenario left no
     result.
     """
-    newest = result or known
+    newest = result or latest
     return Latest(
         scenario=name,
         title=newest.title if newest else "",
@@ -91,7 +91,7 @@ def _build_status(
         verdict="missing" if lost or result is None else result.verdict,
         at=result.at if result else None,
         invocation=result.invocation if result else "",
-        passed=passed,
+        passed=passed_at,
         flaky=result.flaky if result else False,
         took=_slowest_times(result) if result and not lost else (),
     )

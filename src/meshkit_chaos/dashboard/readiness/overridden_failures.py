@@ -78,7 +78,7 @@ def find_waivers(chain: VerifiedLog | None, decision: Decision | None, overrides
         used = {key: use for key, use in used.items() if key[0] != commit or rejected.isdisjoint(use.digests)}
         items = [(item.scenario, item.code, item.overrides) for item in decision.items]
         digests = {use.id: use.digest for use in decision.overrides if use.refusal == ""}
-        used |= {(commit, name): use for name, use in _find_waived(items, digests, at=decision.at)}
+        used |= {(commit, name): use for name, use in _find_waived(items, digests, decided_at=decision.at)}
     granted = {use.id: use for use in overrides.entries}
     in_force, ended = {}, {}
     for key, use in used.items():
@@ -111,7 +111,7 @@ def _overrides_used_in_entry(entry: LogEntry) -> Iterator[tuple[str, _UsedOverri
         for item in entry.mappings("items")
     ]
     uses = [one for one in entry.mappings("overrides") if one.get("refusal") == ""]
-    return _find_waived(items, {str(one.get("id")): str(one.get("digest")) for one in uses}, at=entry.at)
+    return _find_waived(items, {str(one.get("id")): str(one.get("digest")) for one in uses}, decided_at=entry.at)
 
 
 def _parse_override_ids(value: object) -> tuple[str, ...]:
@@ -120,7 +120,7 @@ def _parse_override_ids(value: object) -> tuple[str, ...]:
 
 
 def _find_waived(
-    items: Iterable[_DecisionItem], digests: Mapping[str, str], *, at: int
+    items: Iterable[_DecisionItem], digests: Mapping[str, str], *, decided_at: int
 ) -> Iterator[tuple[str, _UsedOverrides]]:
     """Yield each scenario that passed the release gate only thanks to overrides, together with those overrides.
 
@@ -132,7 +132,7 @@ def _find_waived(
     for scenario, group in by_scenario.items():
         names = [name for _, code, ids in group if code == "waived" for name in ids]
         if scenario and names and all(code in PASSING_CODES for _, code, _ in group) and all(name in digests for name in names):
-            yield scenario, _UsedOverrides(digests={name: digests[name] for name in names}, decided=at)
+            yield scenario, _UsedOverrides(digests={name: digests[name] for name in names}, decided=decided_at)
 
 
 def _build_waiver(override: Override, used: _UsedOverrides) -> Waiver:

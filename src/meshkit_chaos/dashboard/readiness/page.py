@@ -31,7 +31,7 @@ MAX_BLOCKING_SHOWN: Final = 12
 """The number of blocking scenarios that are shown with their suspect builds."""
 
 
-def render_readiness_page(sources: DataSources, here: str, parameters: Mapping[str, str]) -> str | None:
+def render_readiness_page(sources: DataSources, page_path: str, parameters: Mapping[str, str]) -> str | None:
     """Render the release Readiness page at ``page_path`` as HTML, or return None if that view does not exist.
 
     The main page groups builds into releases by the default label. The views by version and by branch exist only if that is a
@@ -44,31 +44,31 @@ def render_readiness_page(sources: DataSources, here: str, parameters: Mapping[s
     available = {
         path: key for path, key in views.items() if path == paths.READINESS or any(key in one.subject for one in newest)
     }
-    if here not in available:
+    if page_path not in available:
         return None
     snapshot = sources.decision_snapshot()
     decision = snapshot.decision if snapshot.current else None
-    ready = load_readiness(sources, here, by=available[here])
+    ready = load_readiness(sources, page_path, by=available[page_path])
     return sources.page(
         "readiness.html.j2",
-        here=here,
+        page_path=page_path,
         title="Readiness",
         readiness=ready,
-        supported=() if ready.key == "branch" else _summarize_protected_branches(sources, here),
-        by_branch=paths.relative(paths.BY_BRANCH, here=here),
+        supported=() if ready.key == "branch" else _summarize_protected_branches(sources, page_path),
+        by_branch=paths.relative(paths.BY_BRANCH, page_path=page_path),
         blocking_shown=MAX_BLOCKING_SHOWN,
         blames=_explain_blocking_failures(sources, ready.blocking[:MAX_BLOCKING_SHOWN]),
         distrust=sources.log_warning(),
-        unclean=build_environment_warnings(sources.environments(), here=here),
-        views=[(paths.relative(path, here=here), key, path == here) for path, key in available.items()],
+        unclean=build_environment_warnings(sources.environments(), page_path=page_path),
+        views=[(paths.relative(path, page_path=page_path), key, path == page_path) for path, key in available.items()],
         gate=format_headline(decision) if decision is not None else "",
         gate_open=decision is not None and decision.open,
         not_open=sources.settings.policy is not None and (decision is None or not decision.open),
         deciding=not snapshot.current,
         undecided=_explain_missing_decision(sources.settings.policy, newest),
         results=bool(newest),
-        gate_link=paths.relative(paths.GATE, here=here),
-        grid_link=paths.relative(paths.GRID, here=here),
+        gate_link=paths.relative(paths.GATE, page_path=page_path),
+        grid_link=paths.relative(paths.GRID, page_path=page_path),
         tones=STATUS_TONES,
         status_words=STATUS_LABELS,
         status_meanings=STATUS_MEANINGS,
@@ -76,13 +76,13 @@ def render_readiness_page(sources: DataSources, here: str, parameters: Mapping[s
     )
 
 
-def _summarize_protected_branches(sources: DataSources, here: str) -> tuple[ReleaseSummary, ...]:
+def _summarize_protected_branches(sources: DataSources, page_path: str) -> tuple[ReleaseSummary, ...]:
     """Return a readiness summary of each protected branch, or nothing unless there are several.
 
     More than one branch may build the same version.
     """
     rank = make_branch_ranker(sources.settings.policy)
-    found = tuple(one for one in load_readiness(sources, here, by="branch").summaries if rank(one.release) != OTHER)
+    found = tuple(one for one in load_readiness(sources, page_path, by="branch").summaries if rank(one.release) != OTHER)
     return found if len(found) > 1 else ()
 
 
@@ -111,7 +111,7 @@ def _explain_missing_decision(policy: Policy | None, newest: Sequence[PastInvoca
     return f"the newest result does not identify its {policy.match}" if newest else "there is no result yet"
 
 
-def load_readiness(sources: DataSources, here: str = paths.READINESS, *, by: str = "") -> Readiness:
+def load_readiness(sources: DataSources, page_path: str = paths.READINESS, *, by: str = "") -> Readiness:
     """Load the readiness status of each module in each of the newest releases.
 
     ``by`` is the build label that identifies a release, such as ``version``, or empty for the default label.
@@ -129,7 +129,7 @@ def load_readiness(sources: DataSources, here: str = paths.READINESS, *, by: str
         sources.reader.known(),
         now=sources.clock.wall_ns(),
         max_age=sources.max_age(),
-        here=here,
+        page_path=page_path,
         compare=sources.settings.compare,
         waivers=load_waivers(sources),
         required=required_modules(policy) if policy is not None else (),

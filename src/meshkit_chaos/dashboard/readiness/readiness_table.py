@@ -157,7 +157,7 @@ def build_readiness(
     *,
     now: int,
     max_age: Duration,
-    here: str,
+    page_path: str,
     compare: str = "",
     waivers: Waivers = NO_WAIVERS,
     required: Iterable[str] = (),
@@ -174,7 +174,7 @@ def build_readiness(
     """
     by_scenario, by_invocation = _group_cells(cells)
     evaluator = StatusEvaluator(
-        releases, by_scenario, key=key, now=now, max_age=max_age, here=here, compare=compare, waivers=waivers
+        releases, by_scenario, key=key, now=now, max_age=max_age, page_path=page_path, compare=compare, waivers=waivers
     )
     needed = tuple(required) if releases else ()
     spellings = first_spellings((*needed, *(module for one in known for module in one.modules or (NO_MODULE,))))
@@ -195,7 +195,7 @@ def build_readiness(
             cells=tuple(
                 _build_cell([column[one.scenario] for one in scenarios if one.scenario in column], module) for column in columns
             ),
-            href=_grid_link(module, here=here),
+            href=_grid_link(module, page_path=page_path),
         )
         for module, scenarios in sorted(modules.items())
     ]
@@ -319,9 +319,9 @@ def _worst_first_key(status: ScenarioStatus) -> tuple[int, str]:
     return WORST_FIRST.index(status.status), status.scenario
 
 
-def _grid_link(module: str, *, here: str) -> str:
+def _grid_link(module: str, *, page_path: str) -> str:
     """Return a relative link to the Grid page, filtered by a module."""
-    grid = paths.relative(paths.GRID, here=here)
+    grid = paths.relative(paths.GRID, page_path=page_path)
     return grid if module == NO_MODULE else f"{grid}#filter={quote(module.encode('utf-8', 'replace'), safe='')}"
 
 

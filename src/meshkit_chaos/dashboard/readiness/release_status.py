@@ -140,7 +140,7 @@ class StatusEvaluator:
         key: str,
         now: int,
         max_age: Duration,
-        here: str,
+        page_path: str,
         compare: str = "",
         waivers: Waivers = NO_WAIVERS,
     ) -> None:
@@ -151,24 +151,24 @@ class StatusEvaluator:
         self._subjects = {name: one.subject for name, one in self._invocations.items()}
         self._by_branch = key == "branch"
         self._level = FALSE_ALARM_RATE / max(1, len(cells) * len(releases))
-        self._now, self._max_age, self._here, self._compare, self._waivers = now, max_age, here, compare, waivers
+        self._now, self._max_age, self._page_path, self._compare, self._waivers = now, max_age, page_path, compare, waivers
         self._lines = [self._group_by_branch(release) for release in releases]
 
-    def scenario_status(self, column: int, known: PastScenario) -> ScenarioStatus:
+    def scenario_status(self, column: int, latest: PastScenario) -> ScenarioStatus:
         """Return a scenario's status in the release at index ``column``. ``latest`` is the scenario's newest result."""
-        results = self._cells.get(known.scenario, ())
-        reason = self._evaluate_release(column, known.scenario, results)
-        waiver = self._find_waiver(column, known.scenario, results, reason)
+        results = self._cells.get(latest.scenario, ())
+        reason = self._evaluate_release(column, latest.scenario, results)
+        waiver = self._find_waiver(column, latest.scenario, results, reason)
         series = self._relevant_results(results, reason.result)
         bad, good, nights = self._find_streak(series, reason)
         return ScenarioStatus(
-            scenario=known.scenario,
-            title=known.title or known.scenario,
+            scenario=latest.scenario,
+            title=latest.title or latest.scenario,
             status="waived" if waiver is not None else reason.status,
             sentence=reason.sentence,
-            href=paths.relative(paths.scenario_page(known.scenario), here=self._here),
-            owner=known.owner,
-            severity=known.severity,
+            href=paths.relative(paths.scenario_page(latest.scenario), page_path=self._page_path),
+            owner=latest.owner,
+            severity=latest.severity,
             since=format_day(bad.at) if bad is not None else "",
             branch=self._branch_of(reason.result) if reason.result is not None else "",
             nights=nights,
@@ -177,7 +177,7 @@ class StatusEvaluator:
             last_good=self._link_to_build(good),
             compare=self._compare_url(bad, good),
             waiver=waiver,
-            note="" if waiver is not None else self._describe_ended_waiver(known.scenario, reason),
+            note="" if waiver is not None else self._describe_ended_waiver(latest.scenario, reason),
             simulated=reason.result is not None and reason.result.simulated,
             watched=reason.result is not None and reason.result.watched,
             times=compare_median_times(
@@ -330,7 +330,9 @@ class StatusEvaluator:
         if cell is None:
             return None
         href = (
-            paths.relative(paths.invocation_page(cell.invocation), here=self._here) + "#" + paths.scenario_anchor(cell.scenario)
+            paths.relative(paths.invocation_page(cell.invocation), page_path=self._page_path)
+            + "#"
+            + paths.scenario_anchor(cell.scenario)
         )
         return BuildLink(build=short_build_name(self._subjects.get(cell.invocation, {})), day=format_day(cell.at), href=href)
 

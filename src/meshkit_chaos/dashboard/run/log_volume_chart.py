@@ -39,19 +39,19 @@ class Lane:
     lines: tuple[tuple[int, Level], ...]
 
     @property
-    def said(self) -> str:
+    def summary_text(self) -> str:
         """A summary of the numbers of log lines, errors and warnings."""
         levels = Counter(level for _, level in self.lines)
         bad = [format_count(levels[name], name) for name in ("error", "warning") if levels[name]]
         return ", ".join([format_count(len(self.lines), "line"), *bad])
 
 
-def draw_log_lanes(several: Sequence[Lane], *, axis: TimeAxis, windows: Sequence[tuple[int, int]]) -> Markup:
+def draw_log_lanes(lanes: Sequence[Lane], *, axis: TimeAxis, fault_periods: Sequence[tuple[int, int]]) -> Markup:
     """Draw an SVG chart of how much each member logged over time, shading the periods in which a fault was active.
 
     Each member has one lane (row). If there are too many, those with the most errors and warnings are drawn.
     """
-    shown = _select_lanes(several)
+    shown = _select_lanes(lanes)
     height = len(shown) * (_NAME_HEIGHT + _BODY_HEIGHT)
     columns, symbols = (_budget_per_lane(budget, len(shown)) for budget in (_MAX_BARS, _MAX_SYMBOLS))
     counts = [_count_lines_per_column(lane, axis, columns) for lane in shown]
@@ -66,11 +66,11 @@ def draw_log_lanes(several: Sequence[Lane], *, axis: TimeAxis, windows: Sequence
         for lane, floor in zip(shown, floors, strict=True)
         for part in _draw_lane(lane, axis=axis, floor=floor, symbols=symbols)
     ]
-    left_out = f" {len(several) - len(shown)} more members are not shown." if len(shown) < len(several) else ""
-    summary = "; ".join(f"{one_line(lane.member)}: {lane.said}" for lane in shown)
+    left_out = f" {len(lanes) - len(shown)} more members are not shown." if len(shown) < len(lanes) else ""
+    summary = "; ".join(f"{one_line(lane.member)}: {lane.summary_text}" for lane in shown)
     return svg.drawing(
         *(svg.vertical_line(axis.at(t), top=0, bottom=height, class_="grid") for t, _ in axis.ticks()),
-        *(svg.rect(axis.at(a), axis.at(b) - axis.at(a), y=0, height=height, class_="in-force") for a, b in windows),
+        *(svg.rect(axis.at(a), axis.at(b) - axis.at(a), y=0, height=height, class_="in-force") for a, b in fault_periods),
         _draw_stretched_path(bars, height=height),
         *parts,
         *draw_time_labels(axis, y=height + 14),
@@ -135,7 +135,7 @@ def _draw_lane(lane: Lane, *, axis: TimeAxis, floor: float, symbols: int) -> lis
         if axis.contains(at) and level in _SYMBOLS and (column not in worst or (level == "error" != worst[column][0])):
             worst[column] = level, at
     return [
-        svg.text(f"{one_line(lane.member)} · {lane.said}", x=0, y=floor - _BODY_HEIGHT - 2, class_="lane-name"),
+        svg.text(f"{one_line(lane.member)} · {lane.summary_text}", x=0, y=floor - _BODY_HEIGHT - 2, class_="lane-name"),
         svg.horizontal_line(0, 100, y=floor, class_="rail"),
         *(
             svg.text(_SYMBOLS[level], x=axis.at(at), y=floor - _BAR_HEIGHT, anchor="middle", class_=f"log-sign {level}")

@@ -100,7 +100,7 @@ def build_run_logs(record: Record, logs: LogArchive, *, folder: str) -> RunLogs 
                 for name in members
             ],
             axis=axis,
-            windows=[(one.intended, axis.end if one.reverted is None else one.reverted) for one in windows],
+            fault_periods=[(one.intended, axis.end if one.reverted is None else one.reverted) for one in windows],
         ),
         members=tuple(one_line(name) for name in members),
         rows=tuple(

@@ -69,7 +69,7 @@ def build_run_page(
     run: PastRun,
     results: Results | None,
     *,
-    here: str,
+    page_path: str,
     missing: str = "",
     logs: LogArchive | None = None,
     no_logs: str = "",
@@ -85,8 +85,8 @@ def build_run_page(
         run=run.run,
         scenario=result.scenario,
         title=result.title or result.scenario,
-        scenario_href=paths.relative(paths.scenario_page(result.scenario), here=here),
-        invocation_href=paths.relative(paths.invocation_page(result.invocation), here=here)
+        scenario_href=paths.relative(paths.scenario_page(result.scenario), page_path=page_path),
+        invocation_href=paths.relative(paths.invocation_page(result.invocation), page_path=page_path)
         + "#"
         + paths.scenario_anchor(result.scenario),
         when=format_minute(result.at),
@@ -149,7 +149,7 @@ def _format_seconds_range(lo: int, hi: int | None) -> str:
     return f"{lo / 1e9:.3f}–{hi / 1e9:.3f} s"
 
 
-def render_run_page(sources: DataSources, here: str, name: str, parameters: Mapping[str, str]) -> str | None:
+def render_run_page(sources: DataSources, page_path: str, name: str, parameters: Mapping[str, str]) -> str | None:
     """Render the page of the run with the id ``name`` as HTML, or return None if it does not exist."""
     del parameters
     invocation = sources.reader.invocation_of_run(name)
@@ -158,12 +158,14 @@ def render_run_page(sources: DataSources, here: str, name: str, parameters: Mapp
         return None
     result, run = next((one, run) for one in found[1] for run in one.runs if run.run == name)
     with sources.opened(result.invocation) as (results, missing):
-        return render_loaded_run(sources, here, (result, run), results, missing, sources.load_member_logs(result.invocation))
+        return render_loaded_run(
+            sources, page_path, (result, run), results, missing, sources.load_member_logs(result.invocation)
+        )
 
 
 def render_loaded_run(
     sources: DataSources,
-    here: str,
+    page_path: str,
     entry: tuple[PastScenario, PastRun],
     results: Results | None,
     missing: str,
@@ -176,14 +178,14 @@ def render_loaded_run(
     result, run = entry
     files = list_evidence_files(results, run.run, member_logs[0]) if results is not None else ()
     view = build_run_page(
-        result, run, results, here=here, missing=missing, logs=member_logs[0], no_logs=member_logs[1], files=files
+        result, run, results, page_path=page_path, missing=missing, logs=member_logs[0], no_logs=member_logs[1], files=files
     )
-    what_if_url = paths.what_if_url(run.run, here=here) if sources.settings.served and results is not None else ""
+    what_if_url = paths.what_if_url(run.run, page_path=page_path) if sources.settings.served and results is not None else ""
     downloadable = (sources.settings.served or sources.settings.files) and results is not None
-    evidence = paths.evidence_url(result.invocation, here=here) if downloadable else ""
-    logs = paths.logs_url(result.invocation, here=here) if downloadable and member_logs[0] is not None else ""
+    evidence = paths.evidence_url(result.invocation, page_path=page_path) if downloadable else ""
+    logs = paths.logs_url(result.invocation, page_path=page_path) if downloadable and member_logs[0] is not None else ""
     return sources.page(
-        "run.html.j2", here=here, title=view.title, page=view, ask=what_if_url, evidence=evidence, logs_href=logs
+        "run.html.j2", page_path=page_path, title=view.title, page=view, ask=what_if_url, evidence=evidence, logs_href=logs
     )
 
 
@@ -199,7 +201,9 @@ def render_all_run_pages(
                 yield path, render_loaded_run(sources, path, (result, run), results, missing, member_logs)
 
 
-def render_live_page(sources: DataSources, here: str, runs: tuple[RunInProgress, ...]) -> str:
+def render_live_page(sources: DataSources, page_path: str, runs: tuple[RunInProgress, ...]) -> str:
     """Render the page of the runs in progress as HTML."""
-    grid_link = paths.relative(paths.GRID, here=here)
-    return sources.page("live.html.j2", here=here, title="In progress", runs=runs, stream=paths.LIVE_STREAM, grid=grid_link)
+    grid_link = paths.relative(paths.GRID, page_path=page_path)
+    return sources.page(
+        "live.html.j2", page_path=page_path, title="In progress", runs=runs, stream=paths.LIVE_STREAM, grid=grid_link
+    )

@@ -25,14 +25,16 @@ OLDER_PER_PAGE: Final = 200
 """The number of results on each page of older results."""
 
 
-def render_scenario_page(sources: DataSources, here: str, name: str, parameters: Mapping[str, str]) -> str | None:
+def render_scenario_page(sources: DataSources, page_path: str, name: str, parameters: Mapping[str, str]) -> str | None:
     """Render the page of the scenario ``name`` as HTML, or return None if it has no results."""
     del parameters
     results = sources.reader.results(ResultQuery(scenarios=(name,), newest=SCENARIO_RESULTS, invalidated=True))
     if not results:
         return None
-    view = build_scenario_page(with_failing_cluster(sources.reader, results), here=here, context=load_scenario_context(sources))
-    older_href = link_to_older_results(results, page_size=SCENARIO_RESULTS, here=here)
+    view = build_scenario_page(
+        with_failing_cluster(sources.reader, results), page_path=page_path, context=load_scenario_context(sources)
+    )
+    older_href = link_to_older_results(results, page_size=SCENARIO_RESULTS, page_path=page_path)
     served = sources.settings.served
     values = {
         "scenario": view,
@@ -41,7 +43,7 @@ def render_scenario_page(sources: DataSources, here: str, name: str, parameters:
         "served": served,
         "distrust": sources.log_warning(),
     }
-    return sources.page("scenario.html.j2", here=here, title=view.title, **values)
+    return sources.page("scenario.html.j2", page_path=page_path, title=view.title, **values)
 
 
 def load_scenario_context(sources: DataSources) -> ScenarioContext:
@@ -79,21 +81,21 @@ class OlderResultsPage(Struct, frozen=True, kw_only=True):
     older: str
 
 
-def link_to_older_results(shown: Sequence[PastScenario], *, page_size: int, here: str) -> str:
+def link_to_older_results(shown: Sequence[PastScenario], *, page_size: int, page_path: str) -> str:
     """Return the link to results older than those ``shown`` (newest first). Empty if the page is not full.
 
     The last result may appear on both pages, because other results may have the same timestamp.
     """
     if len(shown) < page_size:
         return ""
-    return paths.relative(paths.older_results_page(shown[-1].scenario, shown[-1].at + 1), here=here)
+    return paths.relative(paths.older_results_page(shown[-1].scenario, shown[-1].at + 1), page_path=page_path)
 
 
-def render_older_results_page(sources: DataSources, here: str, name: str, parameters: Mapping[str, str]) -> str | None:
+def render_older_results_page(sources: DataSources, page_path: str, name: str, parameters: Mapping[str, str]) -> str | None:
     """Render the page with this file name in the ``older`` directory, or return None if there is none."""
     del parameters
     parsed = paths.parse_older_results_name(name)
-    return None if parsed is None else _render_results_before(sources, here, *parsed)[0]
+    return None if parsed is None else _render_results_before(sources, page_path, *parsed)[0]
 
 
 def render_all_older_results_pages(sources: DataSources, scenario: str, *, page_size: int) -> Iterator[tuple[str, str]]:
@@ -107,7 +109,7 @@ def render_all_older_results_pages(sources: DataSources, scenario: str, *, page_
             yield path, text
 
 
-def _render_results_before(sources: DataSources, here: str, scenario: str, before: int) -> tuple[str | None, int | None]:
+def _render_results_before(sources: DataSources, page_path: str, scenario: str, before: int) -> tuple[str | None, int | None]:
     """Render the page of a scenario's results before a timestamp, and return it with the next page's timestamp.
 
     Either value is None if that page does not exist.
@@ -121,12 +123,14 @@ def _render_results_before(sources: DataSources, here: str, scenario: str, befor
     page = OlderResultsPage(
         scenario=scenario,
         title=found[0].title or scenario,
-        href=paths.relative(paths.scenario_page(scenario), here=here),
-        rows=tuple(_build_row(one, here=here) for one in shown),
-        older=paths.relative(paths.older_results_page(scenario, following), here=here) if following is not None else "",
+        href=paths.relative(paths.scenario_page(scenario), page_path=page_path),
+        rows=tuple(_build_row(one, page_path=page_path) for one in shown),
+        older=paths.relative(paths.older_results_page(scenario, following), page_path=page_path)
+        if following is not None
+        else "",
     )
     title = f"{page.title}, older results"
-    return sources.page("older.html.j2", here=here, title=title, older=page), following
+    return sources.page("older.html.j2", page_path=page_path, title=title, older=page), following
 
 
 def _split_page(results: Sequence[PastScenario]) -> tuple[Sequence[PastScenario], int | None]:
@@ -141,11 +145,13 @@ def _split_page(results: Sequence[PastScenario]) -> tuple[Sequence[PastScenario]
     return (shown, boundary + 1) if shown else (results, boundary)
 
 
-def _build_row(result: PastScenario, *, here: str) -> OlderResultRow:
+def _build_row(result: PastScenario, *, page_path: str) -> OlderResultRow:
     """Build the table row for one older result."""
     return OlderResultRow(
         when=format_minute(result.at),
-        href=paths.relative(paths.invocation_page(result.invocation), here=here) + "#" + paths.scenario_anchor(result.scenario),
+        href=paths.relative(paths.invocation_page(result.invocation), page_path=page_path)
+        + "#"
+        + paths.scenario_anchor(result.scenario),
         verdict=result.verdict,
         flaky=result.flaky,
         set_aside=not result.counts,

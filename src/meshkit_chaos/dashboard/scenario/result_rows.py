@@ -65,7 +65,7 @@ class RowGroup(Struct, frozen=True, kw_only=True):
     folded: str = ""
 
 
-def build_result_rows(results: Sequence[PastScenario], *, here: str, branch: str = "") -> tuple[RowGroup, ...]:
+def build_result_rows(results: Sequence[PastScenario], *, page_path: str, branch: str = "") -> tuple[RowGroup, ...]:
     """Build the table rows for a scenario's results, collapsing long series of plain passes.
 
     ``results`` are sorted newest first and include those marked invalid. ``branch`` is the page's branch, and rows from other
@@ -75,7 +75,7 @@ def build_result_rows(results: Sequence[PastScenario], *, here: str, branch: str
     passed = _find_last_passes(results)
     for plain, group in groupby(results, key=is_plain_pass):
         members = list(group)
-        rows = tuple(_build_row(one, passed.get(one.invocation, ""), here=here, branch=branch) for one in members)
+        rows = tuple(_build_row(one, passed.get(one.invocation, ""), page_path=page_path, branch=branch) for one in members)
         if plain and len(members) >= MIN_COLLAPSED:
             groups.append(
                 RowGroup(
@@ -101,12 +101,16 @@ def _describe_passes(rows: Sequence[ResultRow]) -> str:
     return f"{len(rows)} passes" + (f" ({others} of them on other branches)" if others else "")
 
 
-def link_to_result(result: PastScenario, *, here: str) -> str:
+def link_to_result(result: PastScenario, *, page_path: str) -> str:
     """Return a relative link to a result on the page of its invocation."""
-    return paths.relative(paths.invocation_page(result.invocation), here=here) + "#" + paths.scenario_anchor(result.scenario)
+    return (
+        paths.relative(paths.invocation_page(result.invocation), page_path=page_path)
+        + "#"
+        + paths.scenario_anchor(result.scenario)
+    )
 
 
-def _build_row(result: PastScenario, last_pass: str, *, here: str, branch: str) -> ResultRow:
+def _build_row(result: PastScenario, last_pass: str, *, page_path: str, branch: str) -> ResultRow:
     """Build the table row for one result. ``last_pass`` is the id of the last earlier passing run, or empty."""
     result_branch = format_branch_name(result.subject)
     return ResultRow(
@@ -115,18 +119,18 @@ def _build_row(result: PastScenario, last_pass: str, *, here: str, branch: str) 
         sentence=result.sentence,
         build=format_build_name(result.subject),
         time=_format_measured_time(summarise_as_cell(result)),
-        href=link_to_result(result, here=here),
+        href=link_to_result(result, page_path=page_path),
         flaky=result.flaky,
         set_aside=not result.counts,
         simulated=result.simulated,
         runs=tuple(
-            RunLink(number=run.number, verdict=run.verdict, href=paths.relative(paths.run_page(run.run), here=here))
+            RunLink(number=run.number, verdict=run.verdict, href=paths.relative(paths.run_page(run.run), page_path=page_path))
             for run in sorted(
                 sorted(result.runs, key=lambda run: run.verdict == "pass")[:MAX_RUN_LINKS], key=lambda run: run.number
             )
         ),
         further=max(0, len(result.runs) - MAX_RUN_LINKS),
-        beside=_link_to_comparison(result, last_pass, here=here),
+        beside=_link_to_comparison(result, last_pass, page_path=page_path),
         branch=result_branch if branch and result_branch != branch else "",
     )
 
@@ -143,14 +147,16 @@ def _find_last_passes(results: Sequence[PastScenario]) -> dict[str, str]:
     return found
 
 
-def _link_to_comparison(result: PastScenario, last_pass: str, *, here: str) -> str:
+def _link_to_comparison(result: PastScenario, last_pass: str, *, page_path: str) -> str:
     """Return a link that compares the result's first failed run with the run ``last_pass``.
 
     The link is empty if either run is missing or has an id that would need quoting in a URL.
     """
     failed = next((run.run for run in result.runs if run.verdict == "fail"), "")
     url_safe = all(name.isascii() and name.isalnum() for name in (failed, last_pass))
-    return paths.relative(paths.COMPARE, here=here) + f"?before=run:{last_pass}&after=run:{failed}" if url_safe else ""
+    return (
+        paths.relative(paths.COMPARE, page_path=page_path) + f"?before=run:{last_pass}&after=run:{failed}" if url_safe else ""
+    )
 
 
 def _format_measured_time(cell: ResultCell) -> str:

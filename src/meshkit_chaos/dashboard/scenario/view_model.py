@@ -168,7 +168,7 @@ class ScenarioPage(Struct, frozen=True, kw_only=True):
     results: tuple[RowGroup, ...]
 
 
-def build_scenario_page(results: Sequence[PastScenario], *, here: str, context: ScenarioContext) -> ScenarioPage:
+def build_scenario_page(results: Sequence[PastScenario], *, page_path: str, context: ScenarioContext) -> ScenarioPage:
     """Build the values for the page of one scenario.
 
     ``results`` must not be empty. They are sorted newest first and include results that were marked invalid.
@@ -180,7 +180,7 @@ def build_scenario_page(results: Sequence[PastScenario], *, here: str, context: 
     newest = relevant[0]
     deciding = deciding_result(relevant)
     rest = sorted(secondary, key=lambda one: (_is_passing(one), -one.results[0].at))
-    others = tuple(_summarize_branch(one, here=here) for one in rest)
+    others = tuple(_summarize_branch(one, page_path=page_path) for one in rest)
     branch = primary.words if rest else ""
     detected = find_lasting_changes(runs_oldest_first(results), compare=context.compare)
     former = {one.was for one in results if one.was}
@@ -218,9 +218,11 @@ def build_scenario_page(results: Sequence[PastScenario], *, here: str, context: 
         turn=_describe_good_and_bad_builds(results, deciding),
         quiet="" if detected.shifts else detected.quiet,
         unseen="" if detected.shifts else detected.unseen,
-        drawings=_build_objective_sections(results, (primary, *rest), detected.shifts, events, here=here, context=context),
+        drawings=_build_objective_sections(
+            results, (primary, *rest), detected.shifts, events, page_path=page_path, context=context
+        ),
         events=events,
-        results=build_result_rows(results, here=here, branch=branch),
+        results=build_result_rows(results, page_path=page_path, branch=branch),
     )
 
 
@@ -248,14 +250,14 @@ def _is_passing(branch: BranchResults) -> bool:
     return newest.counts and newest.verdict == "pass"
 
 
-def _summarize_branch(branch: BranchResults, *, here: str) -> BranchSummary:
+def _summarize_branch(branch: BranchResults, *, page_path: str) -> BranchSummary:
     """Summarize a branch by its current verdict and its failure rate."""
     newest = _representative_result(branch)
     return BranchSummary(
         branch=branch.words,
         verdict=newest.verdict if newest.counts else "not-run",
         when=format_minute(newest.at),
-        href=link_to_result(newest, here=here),
+        href=link_to_result(newest, page_path=page_path),
         failing=describe_failure_rate(branch.results),
         set_aside=not newest.counts,
     )
@@ -310,7 +312,7 @@ def _build_objective_sections(
     lasting: Sequence[LastingChange],
     events: Sequence[ScenarioEvent],
     *,
-    here: str,
+    page_path: str,
     context: ScenarioContext,
 ) -> tuple[ObjectiveSection, ...]:
     """Build a section with charts for each timed objective of the first branch.
@@ -322,9 +324,9 @@ def _build_objective_sections(
     names = releases_by_invocation(runs, choose_release_key(primary.results, context.policy))
     sections = []
     for name in timed_objective_names(runs):
-        times = _collect_times(runs, name, names, here=here)
+        times = _collect_times(runs, name, names, page_path=page_path)
         rest = [
-            _collect_times(runs_oldest_first(one.results), name, _branch_labels(one), here=here)
+            _collect_times(runs_oldest_first(one.results), name, _branch_labels(one), page_path=page_path)
             for one in others[:MAX_BRANCHES_SHOWN]
         ]
         all_times = [*times, *(one for branch_times in rest for one in branch_times)]
@@ -364,9 +366,9 @@ def _branch_labels(branch: BranchResults) -> dict[str, str]:
 
 
 def _collect_times(
-    runs: Sequence[RunWithResult], objective: str, releases: Mapping[str, str], *, here: str
+    runs: Sequence[RunWithResult], objective: str, releases: Mapping[str, str], *, page_path: str
 ) -> tuple[TimedRun, ...]:
     """Return each run's time for an objective, with its link, build name and release name."""
-    href = {run.run: paths.relative(paths.run_page(run.run), here=here) for _, run in runs}
+    href = {run.run: paths.relative(paths.run_page(run.run), page_path=page_path) for _, run in runs}
     builds = {result.invocation: format_build_name(result.subject) for result, _ in runs}
     return collect_timed_runs(runs, objective, href=href, builds=builds, releases=releases)

@@ -17,9 +17,9 @@ from meshkit_chaos.gate.audit_log import LogEntry
 from meshkit_chaos.gate.overrides import Override
 
 
-def build_override_entries(overrides: Iterable[Override], *, here: str) -> Iterator[SearchEntry]:
+def build_override_entries(overrides: Iterable[Override], *, page_path: str) -> Iterator[SearchEntry]:
     """Yield a search entry for each override, linking to its row on the Gate page."""
-    gate = paths.relative(paths.GATE, here=here)
+    gate = paths.relative(paths.GATE, page_path=page_path)
     for override in overrides:
         terms = f"accepted {override.accept}, until {format_day(override.expires)}"
         people = f"{override.author}, approved by {override.approver}"
@@ -30,12 +30,12 @@ def build_override_entries(overrides: Iterable[Override], *, here: str) -> Itera
         )
 
 
-def build_decision_entries(log: Sequence[LogEntry], *, here: str) -> Iterator[SearchEntry]:
+def build_decision_entries(log: Sequence[LogEntry], *, page_path: str) -> Iterator[SearchEntry]:
     """Yield a search entry for each gate log entry that used or added an override, newest first.
 
     Only the newest log entries have an anchor on the Gate page.
     """
-    gate = paths.relative(paths.GATE, here=here)
+    gate = paths.relative(paths.GATE, page_path=page_path)
     listed = {entry.seq for entry in log[-MAX_ENTRIES:]}
     for entry in reversed(log):
         details = _describe_overrides(entry)

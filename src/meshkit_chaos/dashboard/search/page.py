@@ -57,7 +57,7 @@ def build_search_page(
     deliveries: Sequence[Delivery],
     *,
     query: str,
-    here: str,
+    page_path: str,
     overrides: Sequence[Override] = (),
     log: Sequence[LogEntry] = (),
 ) -> SearchPage:
@@ -71,15 +71,15 @@ def build_search_page(
         (
             "scenario",
             130_000,
-            (_scenario_entry(one, tickets_for_scenario(one.scenario, override_tickets), here=here) for one in known),
+            (_scenario_entry(one, tickets_for_scenario(one.scenario, override_tickets), page_path=page_path) for one in known),
         ),
-        ("module", 10_000, _grid_filter_entries((module for one in known for module in one.modules), here=here)),
-        ("owner", 10_000, _grid_filter_entries((one.owner for one in known if one.owner), here=here)),
-        ("build", 40_000, (_invocation_entry(one, here=here) for one in invocations)),
-        ("run", 20_000, _run_entries(newest, here=here)),
-        ("override", 12_000, build_override_entries(overrides, here=here)),
-        ("decision", 8_000, build_decision_entries(log, here=here)),
-        ("message", 20_000, (_delivery_entry(one, here=here) for one in deliveries)),
+        ("module", 10_000, _grid_filter_entries((module for one in known for module in one.modules), page_path=page_path)),
+        ("owner", 10_000, _grid_filter_entries((one.owner for one in known if one.owner), page_path=page_path)),
+        ("build", 40_000, (_invocation_entry(one, page_path=page_path) for one in invocations)),
+        ("run", 20_000, _run_entries(newest, page_path=page_path)),
+        ("override", 12_000, build_override_entries(overrides, page_path=page_path)),
+        ("decision", 8_000, build_decision_entries(log, page_path=page_path)),
+        ("message", 20_000, (_delivery_entry(one, page_path=page_path) for one in deliveries)),
     )
     words = name_key(one_line(query)).split()
     groups = tuple(
@@ -98,7 +98,7 @@ def _summarize_search(count: int, *, has_query: bool) -> str:
     return f"{format_count(count, 'result')} found" if count else "nothing matches all of these words"
 
 
-def _scenario_entry(result: PastScenario, tickets: Iterable[str], *, here: str) -> SearchEntry:
+def _scenario_entry(result: PastScenario, tickets: Iterable[str], *, page_path: str) -> SearchEntry:
     """Build the search entry for a scenario, which can also be found by the tickets of its overrides."""
     parts = (
         result.scenario,
@@ -109,51 +109,51 @@ def _scenario_entry(result: PastScenario, tickets: Iterable[str], *, here: str) 
         result.verdict,
     )
     details = (*parts, *(f"override {ticket}" for ticket in tickets))
-    href = paths.relative(paths.scenario_page(result.scenario), here=here)
+    href = paths.relative(paths.scenario_page(result.scenario), page_path=page_path)
     return SearchEntry(title=shorten_text(result.title or result.scenario), href=href, detail=join_details(details))
 
 
-def _grid_filter_entries(names: Iterable[str], *, here: str) -> Iterator[SearchEntry]:
+def _grid_filter_entries(names: Iterable[str], *, page_path: str) -> Iterator[SearchEntry]:
     """Yield search entries for module or owner names, which have no page and link to the filtered Grid page."""
-    grid = paths.relative(paths.GRID, here=here)
+    grid = paths.relative(paths.GRID, page_path=page_path)
     for name in sorted(first_spellings(names).values()):
         yield SearchEntry(title=shorten_text(name), href=f"{grid}#filter={quote(name.encode('utf-8', 'replace'), safe='')}")
 
 
-def _invocation_entry(invocation: PastInvocation, *, here: str) -> SearchEntry:
+def _invocation_entry(invocation: PastInvocation, *, page_path: str) -> SearchEntry:
     """Build the search entry for an invocation, which can be found by the build that it tested."""
     parts = [f"{key} {value}" for key, value in sorted(invocation.subject.items())]
     return SearchEntry(
         title=format_minute(invocation.at),
-        href=paths.relative(paths.invocation_page(invocation.invocation), here=here),
+        href=paths.relative(paths.invocation_page(invocation.invocation), page_path=page_path),
         detail=join_details((*parts, invocation.verdict, invocation.invocation)),
     )
 
 
-def _run_entries(results: Iterable[PastScenario], *, here: str) -> Iterator[SearchEntry]:
+def _run_entries(results: Iterable[PastScenario], *, page_path: str) -> Iterator[SearchEntry]:
     """Yield a search entry for each run of the results."""
     for result in results:
         for run in result.runs:
             yield SearchEntry(
                 title=shorten_text(run.run),
-                href=paths.relative(paths.run_page(run.run), here=here),
+                href=paths.relative(paths.run_page(run.run), page_path=page_path),
                 detail=join_details((result.scenario, format_minute(result.at), run.verdict)),
             )
 
 
-def _delivery_entry(delivery: Delivery, *, here: str) -> SearchEntry:
+def _delivery_entry(delivery: Delivery, *, page_path: str) -> SearchEntry:
     """Build the search entry for a message or ticket.
 
     Its link comes from a remote server, so only http and https links are used.
     """
     url = delivery.receipt.url if delivery.receipt is not None else ""
-    href = url if url.startswith(("https://", "http://")) else paths.relative(paths.DELIVERIES, here=here)
+    href = url if url.startswith(("https://", "http://")) else paths.relative(paths.DELIVERIES, page_path=page_path)
     outcome = delivery.receipt.did if delivery.receipt is not None else ""
     details = (delivery.action.channel, delivery.action.occasion, delivery.display_state, outcome)
     return SearchEntry(title=shorten_text(delivery.action.message.title), href=href, detail=join_details(details))
 
 
-def render_search_page(sources: DataSources, here: str, parameters: Mapping[str, str]) -> str:
+def render_search_page(sources: DataSources, page_path: str, parameters: Mapping[str, str]) -> str:
     """Render the Search page as HTML, with the results for ``?q=`` or else the search index."""
     query = parameters.get("q", "")
     newest = sources.reader.results(ResultQuery(newest=1, invalidated=True))
@@ -164,8 +164,8 @@ def render_search_page(sources: DataSources, here: str, parameters: Mapping[str,
         newest,
         sources.deliveries(NEWEST_DELIVERIES if query else RECENT_DELIVERIES),
         query=query,
-        here=here,
+        page_path=page_path,
         overrides=sources.gate_files.overrides().entries,
         log=sources.log_entries(),
     )
-    return sources.page("search.html.j2", here=here, title="Search", search=view, served=sources.settings.served)
+    return sources.page("search.html.j2", page_path=page_path, title="Search", search=view, served=sources.settings.served)

@@ -38,7 +38,7 @@ class EnvironmentWarning(Struct, frozen=True, kw_only=True):
     remedy: str
 
 
-def build_environment_warnings(states: Iterable[EnvironmentClassState], *, here: str) -> tuple[EnvironmentWarning, ...]:
+def build_environment_warnings(states: Iterable[EnvironmentClassState], *, page_path: str) -> tuple[EnvironmentWarning, ...]:
     """Return a dashboard warning for each class of test environment that runs left dirty or in an unknown state.
 
     ``page_path`` is the path of the page that links are relative to.
@@ -49,7 +49,7 @@ def build_environment_warnings(states: Iterable[EnvironmentClassState], *, here:
                 f"The environment {one.environment_class}{f' in {format_list(one.clusters)}' if one.clusters else ''}"
             ),
             day=format_day(one.at),
-            href=paths.relative(paths.invocation_page(one.invocation), here=here),
+            href=paths.relative(paths.invocation_page(one.invocation), page_path=page_path),
             remedy=_WARNINGS[one.state][1],
         )
         for one in states

@@ -106,26 +106,26 @@ def invocation_page(name: str) -> str:
     return f"invocation/{encode_name(name)}.html"
 
 
-def what_if_url(run_name: str, *, here: str) -> str:
+def what_if_url(run_name: str, *, page_path: str) -> str:
     """Return the relative URL of the API that re-evaluates a run. Empty if the run's id would need quoting."""
     url_safe = run_name.isascii() and run_name.isalnum()
-    return "../" * here.count("/") + f"api/v1/runs/{run_name}/what-if" if url_safe else ""
+    return "../" * page_path.count("/") + f"api/v1/runs/{run_name}/what-if" if url_safe else ""
 
 
-def evidence_url(invocation_name: str, *, here: str) -> str:
+def evidence_url(invocation_name: str, *, page_path: str) -> str:
     """Return the relative download URL of an invocation's evidence archive. Empty if its id would need quoting."""
     url_safe = invocation_name.isascii() and invocation_name.isalnum()
-    return "../" * here.count("/") + f"evidence/{invocation_name}.tar.gz" if url_safe else ""
+    return "../" * page_path.count("/") + f"evidence/{invocation_name}.tar.gz" if url_safe else ""
 
 
-def logs_url(invocation_name: str, *, here: str) -> str:
+def logs_url(invocation_name: str, *, page_path: str) -> str:
     """Return the relative download URL of an invocation's member logs. Empty if its id would need quoting."""
-    return evidence_url(invocation_name, here=here).replace(".tar.gz", "/logs.tar.gz")
+    return evidence_url(invocation_name, page_path=page_path).replace(".tar.gz", "/logs.tar.gz")
 
 
-def relative(target: str, *, here: str) -> str:
+def relative(target: str, *, page_path: str) -> str:
     """Return the relative link from the dashboard page at ``page_path`` to the page at ``target``."""
-    return "../" * here.count("/") + sanitize_link(target)
+    return "../" * page_path.count("/") + sanitize_link(target)
 
 
 def scenario_anchor(scenario_name: str) -> str:

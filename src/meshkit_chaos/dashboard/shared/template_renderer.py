@@ -23,7 +23,7 @@ from meshkit_chaos.report.wording import VERDICT_LABELS, VERDICT_MEANINGS
 def render_template(
     template: str,
     *,
-    here: str,
+    page_path: str,
     title: str,
     project: str,
     generated_at: str,
@@ -35,17 +35,19 @@ def render_template(
     ``page_path`` is the page's own path, ``generated_at`` the formatted time at which the data was read, and ``extra_pages``
     holds additional navigation entries.
     """
-    links = [(paths.relative(path, here=here), name, path == here) for path, name in (*paths.NAVIGATION, *extra_pages)]
+    links = [
+        (paths.relative(path, page_path=page_path), name, path == page_path) for path, name in (*paths.NAVIGATION, *extra_pages)
+    ]
     text = (
         _jinja_environment()
         .get_template(template)
         .render(
-            here=here,
+            here=page_path,
             title=title,
             project=project,
             made=generated_at,
             links=links,
-            home=paths.relative(paths.READINESS, here=here),
+            home=paths.relative(paths.READINESS, page_path=page_path),
             words=VERDICT_LABELS,
             meanings=VERDICT_MEANINGS,
             css=load_styles(),

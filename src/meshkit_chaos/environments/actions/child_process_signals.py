@@ -52,15 +52,15 @@ class ProcessHitHandler:
             return
         while True:  # also catch children forked before the freeze
             await _signal_and_wait(context, targets, signal.SIGSTOP)
-            more = [
+            new_children = [
                 process
                 for process in _with_descendants(targets, context.running())
                 if process.identity not in _identities(targets)
             ]
-            if not more:
+            if not new_children:
                 break
-            _save_targets(context, more)
-            targets = (*targets, *more)
+            _save_targets(context, new_children)
+            targets = (*targets, *new_children)
         if condition.act == "kill":
             await _signal_and_wait(context, targets, signal.SIGKILL)
 

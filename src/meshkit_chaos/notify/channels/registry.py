@@ -94,7 +94,7 @@ def channel_grammar(channels: object, *, at: Location) -> type[ChannelText] | No
         for name in channel if isinstance(channel, dict) else ():
             if isinstance(name, str) and not hasattr(ChannelText, name) and is_installed("channels", name):
                 try:
-                    plugins[name] = Annotated[load_plugin("channels", name, _checked_keys), _NOT_A_STRING] | None
+                    plugins[name] = Annotated[load_plugin("channels", name, _check_plugin_model), _NOT_A_STRING] | None
                 except PluginError as error:
                     at.child(number, name).report("MC143", error.message, hint=error.hint, of_key=True)
                     return None
@@ -102,12 +102,12 @@ def channel_grammar(channels: object, *, at: Location) -> type[ChannelText] | No
     return type("PluginChannelText", (ChannelText,), {"__annotations__": plugins, **keys}) if plugins else ChannelText
 
 
-def _checked_keys(keys: object) -> type[ChannelKeys]:
+def _check_plugin_model(model: object) -> type[ChannelKeys]:
     """Return the class that a channel plug-in exports, after checking that it can validate the channel's YAML keys.
 
     Raises TypeError unless it is a concrete subclass of ``ChannelKeys``.
     """
-    if not (isinstance(keys, type) and issubclass(keys, ChannelKeys)) or inspect.isabstract(keys):
+    if not (isinstance(model, type) and issubclass(model, ChannelKeys)) or inspect.isabstract(model):
         raise TypeError("expected a subclass of meshkit_chaos.plugins.channels.ChannelKeys with a `settings` method")
-    core_schema_of(keys)
-    return keys
+    core_schema_of(model)
+    return model

@@ -34,24 +34,24 @@ class Store:
         self.file, self.lock = file, threading.Lock()
         self.leases: dict[str, dict[str, Any]] = json.loads(file.read_text("utf-8")) if file.exists() else {}
 
-    def answer(self, action: str, asked: dict[str, Any]) -> dict[str, Any]:
+    def answer(self, action: str, request: dict[str, Any]) -> dict[str, Any]:
         """Acquire, renew, release or get a leader lease as far as allowed, and return it with its remaining seconds.
 
-        ``asked`` is the JSON request, with the lease's scope, the requesting node and the duration.
+        ``request`` is the JSON request, with the lease's scope, the requesting node and the duration.
         """
-        now = asked.get("now", time.time())
+        now = request.get("now", time.time())
         with self.lock:
-            lease = self.leases.setdefault(asked["scope"], {"leaderId": "", "fenceToken": 0, "until": 0.0, "since": 0.0})
-            mine, free = lease["leaderId"] == asked["leaderId"], now >= lease["until"]
+            lease = self.leases.setdefault(request["scope"], {"leaderId": "", "fenceToken": 0, "until": 0.0, "since": 0.0})
+            mine, free = lease["leaderId"] == request["leaderId"], now >= lease["until"]
             if action == "acquire" and (free or mine):
-                lease |= {"leaderId": asked["leaderId"], "fenceToken": lease["fenceToken"] + 1}
+                lease |= {"leaderId": request["leaderId"], "fenceToken": lease["fenceToken"] + 1}
             if (action == "acquire" and (free or mine)) or (action == "renew" and mine and not free):
-                lease |= {"since": now, "until": now + asked["lasting"]}
+                lease |= {"since": now, "until": now + request["lasting"]}
             if action == "release" and mine:
                 lease["until"] = 0.0
             if action != "get":
                 self._keep()
-            return self._told(asked["scope"], lease, now)
+            return self._describe_lease(request["scope"], lease, now)
 
     def _keep(self) -> None:
         """Save all leases to the file atomically."""
@@ -59,7 +59,7 @@ class Store:
         new.write_text(json.dumps(self.leases), encoding="utf-8")
         new.replace(self.file)
 
-    def _told(self, scope: str, lease: dict[str, Any], now: float) -> dict[str, Any]:
+    def _describe_lease(self, scope: str, lease: dict[str, Any], now: float) -> dict[str, Any]:
         """Return a lease as the JSON object that clients receive, including its remaining seconds."""
         return {
             "scope": scope, "scopeKind": "global", "leaderId": lease["leaderId"], "term": lease["fenceToken"],
@@ -78,14 +78,14 @@ class Answers(BaseHTTPRequestHandler):
 
     def do_GET(self) -> None:  # name required by http.server
         """Respond to a health check with the number of leases."""
-        self._say({"leases": len(self.store.leases)})
+        self._respond({"leases": len(self.store.leases)})
 
     def do_POST(self) -> None:  # name required by http.server
         """Perform the lease action that the path names, and respond with the lease."""
-        asked = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
-        self._say(self.store.answer(self.path.strip("/"), asked))
+        request = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
+        self._respond(self.store.answer(self.path.strip("/"), request))
 
-    def _say(self, answer: object) -> None:
+    def _respond(self, answer: object) -> None:
         """Send a JSON response with status 200."""
         data = json.dumps(answer).encode()
         self.send_response(200)

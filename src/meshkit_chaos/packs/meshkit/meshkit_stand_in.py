@@ -70,7 +70,7 @@ class Times:
     faster: float = float(setting("FASTER", "1"))
     lease: float = float(setting("LEASE", "8")) / faster
     renew_at: float = float(setting("RENEW_AT", "3")) / faster
-    look: float = 0.75 / faster
+    check_every: float = 0.75 / faster
     backoff: float = 0.5 / faster
     gossip: float = 1.0 / faster
     suspicion: float = 5.0 / faster
@@ -151,9 +151,9 @@ class Metrics:
             for instrument, values in self._values.items():
                 kind, unit, _ = INSTRUMENTS[instrument]
                 name = exported(instrument)
-                told = f'"{name}"' if "." in name else name
-                yield f"# TYPE {told} {kind}\n"
-                yield f"# UNIT {told} {unit}\n" if unit else ""
+                quoted = f'"{name}"' if "." in name else name
+                yield f"# TYPE {quoted} {kind}\n"
+                yield f"# UNIT {quoted} {unit}\n" if unit else ""
                 for (ending, labels), value in values.items():
                     series = f'{{"{name}{ending}",{labels}}}' if "." in name else f"{name}{ending}{{{labels}}}"
                     yield f"{series} {value:g} {now}\n"
@@ -245,28 +245,28 @@ class Gossip:
         """
         now = time.monotonic()
         with self.lock:
-            for told in message["members"]:
-                self._take_one(told, now, direct=told["nodeId"] == message["sender"])
+            for entry in message["members"]:
+                self._merge_entry(entry, now, direct=entry["nodeId"] == message["sender"])
             if rtt is not None:
                 self.peers[message["sender"]].rtt = rtt
         self._count()
 
-    def _take_one(self, told: dict[str, Any], now: float, *, direct: bool) -> None:
-        """Merge one member's entry (``told``) from a gossip message. ``direct`` is set if that member is the sender."""
-        name, own = told["nodeId"], self.peers[self.name]
+    def _merge_entry(self, entry: dict[str, Any], now: float, *, direct: bool) -> None:
+        """Merge one member's entry from a gossip message. ``direct`` is set if that member is the sender."""
+        name, own = entry["nodeId"], self.peers[self.name]
         if name == self.name:
-            if told["beat"][0] > own.beat[0]:  # an earlier incarnation whose clock was ahead
-                own.beat = [told["beat"][0] + 1, 0]
+            if entry["beat"][0] > own.beat[0]:  # an earlier incarnation whose clock was ahead
+                own.beat = [entry["beat"][0] + 1, 0]
             return
         known = self.peers.get(name)
         if known is None:
-            self.peers[name] = Peer(told["metadata"], told["beat"], now - told["age"], told["status"])
+            self.peers[name] = Peer(entry["metadata"], entry["beat"], now - entry["age"], entry["status"])
         elif "stale-last-seen" in self.faults:
-            known.metadata, known.status = told["metadata"], told["status"]
-            known.seen = now if direct else now - told["age"]
-        elif told["beat"] > known.beat:
-            known.since = now if told["beat"][0] > known.beat[0] else known.since
-            known.metadata, known.beat, known.seen, known.status = told["metadata"], told["beat"], now, ALIVE
+            known.metadata, known.status = entry["metadata"], entry["status"]
+            known.seen = now if direct else now - entry["age"]
+        elif entry["beat"] > known.beat:
+            known.since = now if entry["beat"][0] > known.beat[0] else known.since
+            known.metadata, known.beat, known.seen, known.status = entry["metadata"], entry["beat"], now, ALIVE
 
     def sweep(self) -> None:
         """Mark peers that have not been seen recently as suspect, or as left after a longer time."""
@@ -282,8 +282,8 @@ class Gossip:
         known_for = self.times.join if "slow-join" in self.faults else 0
         now = time.monotonic()
         with self.lock:
-            there = [(name, peer) for name, peer in self.peers.items() if peer.status == ALIVE]
-            return sorted(name for name, peer in there if name == self.name or now - peer.since >= known_for)
+            reachable = [(name, peer) for name, peer in self.peers.items() if peer.status == ALIVE]
+            return sorted(name for name, peer in reachable if name == self.name or now - peer.since >= known_for)
 
     def _count(self) -> None:
         """Update the gauges that count members by status."""
@@ -298,15 +298,15 @@ class Gossip:
 
     def targets(self) -> list[str]:
         """Start a gossip round: increment this node's heartbeat, and return the endpoints of up to three live peers."""
-        there = self._there()
+        reachable = self._reachable_endpoints()
         with self.lock:
             self.peers[self.name].beat[1] += 1
         fanout = 1 if "stale-last-seen" in self.faults else 3  # spreads stale times as slowly as real nodes
-        chosen = random.sample(there, min(fanout, len(there)))
+        chosen = random.sample(reachable, min(fanout, len(reachable)))
         METRICS.observe(FANOUT, len(chosen), mesh_fanout_attempted=str(len(chosen)), mesh_fanout_computed=str(len(chosen)))
         return chosen
 
-    def _there(self) -> list[str]:
+    def _reachable_endpoints(self) -> list[str]:
         """Return the endpoints of the other live nodes."""
         with self.lock:
             alive = [name for name, peer in self.peers.items() if name != self.name and peer.status == ALIVE]
@@ -317,12 +317,12 @@ class Gossip:
 
         A node that has live peers does this only occasionally.
         """
-        there = self._there()
-        lost = [seed for seed in self.seeds if seed not in there]
-        if lost and (not there or random.random() < SEEKING):
-            self.tell(random.choice(lost))
+        reachable = self._reachable_endpoints()
+        lost = [seed for seed in self.seeds if seed not in reachable]
+        if lost and (not reachable or random.random() < SEEKING):
+            self.send_gossip(random.choice(lost))
 
-    def tell(self, endpoint: str) -> None:
+    def send_gossip(self, endpoint: str) -> None:
         """Exchange gossip with one peer over UDP (imitating HTTP/3), falling back to TCP (imitating HTTP/2)."""
         began = time.monotonic()
         try:
@@ -418,11 +418,11 @@ class Leadership:
             return datetime.fromisoformat(self.token["expiresAt"]).timestamp() - time.time()
         return self.until - time.monotonic()
 
-    def look(self) -> None:
+    def check_lease(self) -> None:
         """Perform one election step: acquire, renew or release the lease, or fetch its current holder."""
         with self._lock:
             if self.token is not None and self._over():
-                self._tell(EXPIRED, "lease expired")
+                self._publish_event(EXPIRED, "lease expired")
                 self.token = None
             alone = self.gossip.alive() == [self.name] and len(self.gossip.peers) > 1 and "deaf-leader" not in self.faults
             may_lead = self.drained is None and not alone
@@ -445,7 +445,7 @@ class Leadership:
         with self._lock:
             if self.token is not None and self.token["leaderId"] == self.name and "drain-ignored" not in self.faults:
                 self._ask("release")
-                self._tell(STEPPED_DOWN, reason)
+                self._publish_event(STEPPED_DOWN, reason)
                 self.token = None
 
     def _ask(self, action: str) -> None:
@@ -453,12 +453,12 @@ class Leadership:
 
         If the store is unreachable, the known lease stays valid until it expires.
         """
-        began, asked = time.monotonic(), {"scope": SCOPE, "leaderId": self.name, "lasting": self.times.lease}
+        began, lease_request = time.monotonic(), {"scope": SCOPE, "leaderId": self.name, "lasting": self.times.lease}
         if "local-clock" in self.faults:
-            asked["now"] = time.time()
+            lease_request["now"] = time.time()
         try:
             with contextlib.closing(http.client.HTTPConnection(setting("LEASES"), timeout=self.times.ping)) as link:
-                link.request("POST", f"/{action}", json.dumps(asked))
+                link.request("POST", f"/{action}", json.dumps(lease_request))
                 lease = json.loads(link.getresponse().read())
         except (OSError, ValueError, http.client.HTTPException) as error:
             print(f"the store of the leases does not answer: {error or type(error).__name__}", flush=True)
@@ -476,7 +476,7 @@ class Leadership:
         if known is not None and known["leaderId"] == self.name and not mine:
             if "no-step-down" in self.faults:
                 return
-            self._tell(LOST, "lease revoked")
+            self._publish_event(LOST, "lease revoked")
         if action == "acquire" and not mine:
             self.refused = began
         self.token, self.until = (lease, began + left) if left > 0 else (None, 0.0)
@@ -484,12 +484,12 @@ class Leadership:
             return
         self.changed = time.time()
         if mine and action == "acquire":
-            self._tell(ELECTED, "acquired")
+            self._publish_event(ELECTED, "acquired")
             METRICS.observe(ELECTION, (time.monotonic() - began) * 1000, mesh_scope=SCOPE, mesh_scope_kind="global")
         else:
-            self._tell(RENEWED, "lease renewed") if mine else self._tell(OBSERVED, "observed incumbent")
+            self._publish_event(RENEWED, "lease renewed") if mine else self._publish_event(OBSERVED, "observed incumbent")
 
-    def _tell(self, kind: int, reason: str) -> None:
+    def _publish_event(self, kind: int, reason: str) -> None:
         """Publish a leadership event to the listeners, and count and log it unless it is only an observation."""
         assert self.token is not None
         leader = self.token["leaderId"]
@@ -523,18 +523,18 @@ class Answers(BaseHTTPRequestHandler):
         leadership = self.leadership
         match path:
             case "/metrics":
-                self._say(METRICS.page().encode(), "text/plain; charset=utf-8; version=0.0.4")
+                self._respond(METRICS.page().encode(), "text/plain; charset=utf-8; version=0.0.4")
             case "/control/leaders":
                 tokens = leadership.tokens() if query in {"", f"scope={SCOPE}"} else []
-                self._say({"generatedAt": stamp(leadership.changed), "tokens": tokens})
+                self._respond({"generatedAt": stamp(leadership.changed), "tokens": tokens})
             case "/control/peers":
-                self._say(self._peers())
+                self._respond(self._peers())
             case "/control/upgrade":
-                self._say(self._upgrade())
+                self._respond(self._upgrade())
             case "/control/events/leadership":
                 self._stream()
             case _:
-                self._say({"title": "Not Found", "status": 404}, status=404)
+                self._respond({"title": "Not Found", "status": 404}, status=404)
 
     def do_POST(self) -> None:  # name required by http.server
         """Handle gossip messages, and drain and resume requests."""
@@ -544,16 +544,16 @@ class Answers(BaseHTTPRequestHandler):
             case "/mesh/gossip/v1/messages":
                 self.gossip.take(json.loads(body))
                 METRICS.add(MESSAGES, mesh_direction="inbound", mesh_outcome="success")
-                self._say(self.gossip.message())
+                self._respond(self.gossip.message())
             case "/control/upgrade/drain":
                 leadership.drained = (json.loads(body or b"{}") or {}).get("reason") or ""
-                leadership.look()
-                self._say(self._upgrade())
+                leadership.check_lease()
+                self._respond(self._upgrade())
             case "/control/upgrade/resume":
                 leadership.drained = None
-                self._say(self._upgrade())
+                self._respond(self._upgrade())
             case _:
-                self._say({"title": "Not Found", "status": 404}, status=404)
+                self._respond({"title": "Not Found", "status": 404}, status=404)
 
     def _peers(self) -> dict[str, Any]:
         """Return the body of ``/control/peers``: the known nodes, starting with this one."""
@@ -589,7 +589,7 @@ class Answers(BaseHTTPRequestHandler):
         except OSError:
             self.leadership.listeners.remove(events)
 
-    def _say(self, answer: object, kind: str = "application/json; charset=utf-8", *, status: int = 200) -> None:
+    def _respond(self, answer: object, kind: str = "application/json; charset=utf-8", *, status: int = 200) -> None:
         """Send an HTTP response with the content type ``kind``, encoding the body as JSON unless it is bytes."""
         data = answer if isinstance(answer, bytes) else json.dumps(answer, separators=(",", ":")).encode()
         self.send_response(status)
@@ -648,13 +648,13 @@ def main() -> None:
     def round_of_gossip() -> None:
         """Send this node's view of the membership to a few random live peers, in background threads."""
         for endpoint in gossip.targets():
-            tellers.submit(gossip.tell, endpoint)
+            tellers.submit(gossip.send_gossip, endpoint)
 
     for seed in gossip.seeds:
-        tellers.submit(gossip.tell, seed)
+        tellers.submit(gossip.send_gossip, seed)
     for work, every in ((round_of_gossip, times.gossip), (gossip.seek, times.gossip), (gossip.sweep, times.suspicion)):
         threading.Thread(target=repeat, args=(work, every, ended), daemon=True).start()
-    repeat(leadership.look, times.look, ended, spread=0.1 / times.faster)
+    repeat(leadership.check_lease, times.check_every, ended, spread=0.1 / times.faster)
     leadership.give_back("shutdown")
     os._exit(0)
 

@@ -74,7 +74,7 @@ class Azure(CiPlatform):
 
     def secret_name_problem(self, name: str) -> None:
         """Return None, because no secret name is rejected for Azure."""
-        return None
+        return
 
     def cluster_secret_notes(self, cluster: Cluster) -> Iterator[str]:
         """Yield instructions for storing a cluster's secrets in an Azure variable group and as secure files."""

@@ -93,31 +93,31 @@ def _extracts_value(probe: Probe) -> bool:
     return isinstance(probe.check, HttpCheck) and probe.check.path is not None
 
 
-def _link_to_probes(measured: AnalysedIndicator, probes: Mapping[str, Probe]) -> AnalysedIndicator:
+def _link_to_probes(analysed: AnalysedIndicator, probes: Mapping[str, Probe]) -> AnalysedIndicator:
     """Return a copy of an indicator that lists which of the health ``probes`` its PromQL query reads.
 
     An indicator that reads only other indicators' probes is sampled at the interval of the most frequent one.
     """
-    if measured.facts is None:
-        return measured
-    query = measured.facts.query
+    if analysed.facts is None:
+        return analysed
+    query = analysed.facts.query
     reads = probes_read_by(query, probes)
-    if measured.indicator.probe is not None or not reads or not reads_only_probes(query, probes):
-        return replace(measured, reads=reads)
+    if analysed.indicator.probe is not None or not reads or not reads_only_probes(query, probes):
+        return replace(analysed, reads=reads)
     fastest = min(reads, key=lambda name: (probes[name].every, name))
     return replace(
-        measured, reads=reads, indicator=structs.replace(measured.indicator, source=fastest), every=probes[fastest].every
+        analysed, reads=reads, indicator=structs.replace(analysed.indicator, source=fastest), every=probes[fastest].every
     )
 
 
-def _lint_probe_values(measured: AnalysedIndicator, valueless: frozenset[str], *, at: Location) -> None:
+def _lint_probe_values(analysed: AnalysedIndicator, valueless: frozenset[str], *, at: Location) -> None:
     """Report an indicator whose query reads the metric ``probe_value`` of a probe that never records it.
 
     ``valueless`` names the probes that extract no number from their responses.
     """
-    if measured.facts is None:
+    if analysed.facts is None:
         return
-    for selector, matcher in probe_name_matchers(measured.facts.query):
+    for selector, matcher in probe_name_matchers(analysed.facts.query):
         found = [name for name in sorted(valueless) if selector.metric == PROBE_VALUE and matcher.matches(name)]
         if found:
             hint = "add `path: …` under `http` to locate the number in the response"
@@ -125,16 +125,16 @@ def _lint_probe_values(measured: AnalysedIndicator, valueless: frozenset[str], *
 
 
 def _lint_query_sources(
-    measured: AnalysedIndicator, probes: list[str], *, valueless: frozenset[str], at: Location, context: LintContext
+    analysed: AnalysedIndicator, probes: list[str], *, valueless: frozenset[str], at: Location, context: LintContext
 ) -> None:
     """Report an indicator whose query reads series that neither a probe nor the environment's metrics provide.
 
     ``probes`` names all probes in the file, and ``valueless`` those that extract no number from their responses.
     """
-    facts, own = measured.facts, measured.indicator.probe is not None
+    facts, own = analysed.facts, analysed.indicator.probe is not None
     if facts is None or not (own or _comes_only_from_probes(PROBE_SERIES[0], context)):
         return
-    _lint_probe_values(measured, valueless, at=at)
+    _lint_probe_values(analysed, valueless, at=at)
     unknown = [matcher for _, matcher in probe_name_matchers(facts.query) if not any(map(matcher.matches, probes))]
     for matcher in unknown:
         hint = at.suggest(matcher.value, probes) or f"probes: {', '.join(probes[:8]) or 'none'}"

@@ -54,11 +54,11 @@ def packages_of_kind(name: str) -> KindPackages:
     if not is_known_kind(name):
         hint = "install its plug-in, or use the version of meshkit-chaos that created it"
         raise CannotRun(f"unknown environment kind {name!r}; expected one of {', '.join(KINDS)}", hint=hint)
-    return KINDS.get(name) or _plugin_home(name)
+    return KINDS.get(name) or _load_plugin_packages(name)
 
 
 @cache
-def _plugin_home(name: str) -> KindPackages:
+def _load_plugin_packages(name: str) -> KindPackages:
     """Load the plug-in that provides a kind of environment, and return its package names. Raises PluginError."""
 
     def check(package: object) -> KindPackages:

@@ -17,7 +17,7 @@ from meshkit_chaos.errors import EnvironmentProblem
 
 async def list_running_containers(engine: DockerEngine) -> list[Container]:
     listed = await engine.get("/containers/json")
-    found = await asyncio.gather(*(engine.get(f"/containers/{one['Id']}/json") for one in listed))
+    found = await asyncio.gather(*(engine.get(f"/containers/{entry['Id']}/json") for entry in listed))
     return [Container(facts) for facts in found if facts is not None]
 
 
@@ -31,10 +31,10 @@ def reject_host_name_conflicts(model: ComposeModel, running: Sequence[Container]
     for name, service in model["services"].items():
         for key in sorted(external.keys() & service.get("networks", {})):
             network, names = external[key], {name, *(service["networks"][key] or {}).get("aliases", ())}
-            for other in (one for one in running if network in one.networks):
-                if taken := names & {other.name, *(other.networks[network].get("Aliases") or ())}:
+            for other in (container for container in running if network in container.networks):
+                if conflicts := names & {other.name, *(other.networks[network].get("Aliases") or ())}:
                     raise EnvironmentProblem(
-                        f"the container {other.name} already uses the host name {min(taken)} in the external network "
+                        f"the container {other.name} already uses the host name {min(conflicts)} in the external network "
                         f"{network}, and this environment needs the same name",
                         hint="stop that container, or give the environment its own network by adding a compose file with "
                         f"`networks: {{{key}: {{external: false}}}}`",
@@ -46,7 +46,11 @@ def describe_shared_data(model: ComposeModel, running: Sequence[Container]) -> I
 
     These are not errors, because such mounts often hold only settings or source code.
     """
-    users = {mount.get("Name") or mount["Source"]: one.name for one in running for mount in one.facts["Mounts"] or ()}
+    users = {
+        mount.get("Name") or mount["Source"]: container.name
+        for container in running
+        for mount in container.facts["Mounts"] or ()
+    }
     external = external_names(model, "volumes")
     for name, service in model["services"].items():
         for mount in service.get("volumes") or ():

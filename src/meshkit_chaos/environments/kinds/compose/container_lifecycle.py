@@ -30,9 +30,9 @@ def timeout_for_check(check: Check) -> Duration:
 class ContainerLifecycle:
     """Kills, stops, pauses, resumes and starts containers. Every method raises EnvironmentProblem."""
 
-    def __init__(self, containers: ProjectContainers, *, ask: RunCheck, redactor: Redactor) -> None:
+    def __init__(self, containers: ProjectContainers, *, run_check: RunCheck, redactor: Redactor) -> None:
         self._containers, self._engine = containers, containers.engine
-        self._run_check, self._redactor = ask, redactor
+        self._run_check, self._redactor = run_check, redactor
 
     async def kill(self, member: str) -> None:
         """Kill a member's container. The Docker Engine treats this as a manual stop, so no restart policy applies."""

@@ -106,8 +106,8 @@ class ComposeDriver(Driver):
             elif plan is None and image != HELPER_IMAGE:
                 await ensure_helper_image(engine, image, _print_progress)
             await project.fetch_images(engine, _print_progress)
-        shapes = plan is not None and bool(list_network_faults(plan))
-        return ComposeEnvironment(state, request.folder, may_run=request.may_run, project=project, shapes=shapes)
+        has_network_faults = plan is not None and bool(list_network_faults(plan))
+        return ComposeEnvironment(state, request.folder, may_run=request.may_run, project=project, shapes=has_network_faults)
 
     def register(self, request: EnvironmentRequest) -> EnvironmentState:
         """Check that every member has a container in an existing Compose project, and save the environment's state."""

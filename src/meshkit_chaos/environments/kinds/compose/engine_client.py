@@ -119,7 +119,7 @@ class DockerEngine:
                 stderr=asyncio.subprocess.PIPE,
                 start_new_session=True,  # Ctrl-C must not close the connection needed for rollback
             )
-            self._dialers = [*(one for one in self._dialers if one.returncode is None), dialer]
+            self._dialers = [*(process for process in self._dialers if process.returncode is None), dialer]
             return await asyncio.open_unix_connection(sock=our_end.dup())
 
     async def _unreachable_error(self, error: Exception) -> EnvironmentProblem:

@@ -109,11 +109,11 @@ class ComposeEnvironment:
         self._routes = ContainerRoutes(containers)
         self._client = member_client(description.tls, Path(description.path).parent, connect=self._routes.connect)
         self._deployment = ProjectDeployment(state, folder, containers, project or ComposeProject(state))
-        self._lifecycle = ContainerLifecycle(containers, ask=self.check, redactor=self.secrets.redactor)
+        self._lifecycle = ContainerLifecycle(containers, run_check=self.check, redactor=self.secrets.redactor)
         ports = {spec.name: ports_of(spec) for spec in state.members}
         self._links = ContainerLinks(containers, ports, folder=folder, image=self._settings.helper_image)
         self._limits = ContainerLimits(containers, folder)
-        self._acts = MemberActions(folder, description, dict, self)
+        self._actions = MemberActions(folder, description, dict, self)
 
     def capabilities(self) -> Capabilities:
         return capabilities_of(self._description)
@@ -168,7 +168,7 @@ class ComposeEnvironment:
             case Shape() | Unshape():
                 await (self._links.shape(call) if isinstance(call, Shape) else self._links.unshape(call))
             case Leave():
-                await (await self._build_roster(excluding=spec.name)).remove(spec.name)
+                await (await self._build_membership_client(excluding=spec.name)).remove(spec.name)
                 await self._deployment.remove_member(spec.name)
             case Join():
                 await self._join(spec)
@@ -216,15 +216,19 @@ class ComposeEnvironment:
 
         The old container is removed before the member is added, so a listed member can always be started as it is.
         """
-        roster = await self._build_roster(excluding=spec.name)
+        roster = await self._build_membership_client(excluding=spec.name)
         if not await roster.is_listed(spec.name):
             await self._deployment.remove_member(spec.name)
             await roster.add(spec.name)
         await self._start(spec, joining=await self.containers.find(spec.name) is None)
 
-    async def _build_roster(self, *, excluding: str = "") -> MembershipClient:
+    async def _build_membership_client(self, *, excluding: str = "") -> MembershipClient:
         """Return a client that edits the cluster's membership list through the running members, except ``excluding``."""
-        up = [name for name, one in (await self.containers.all()).items() if name != excluding and one.up and not one.paused]
+        up = [
+            name
+            for name, container in (await self.containers.all()).items()
+            if name != excluding and container.up and not container.paused
+        ]
         return MembershipClient.from_description(
             self._description, self._specs, up=lambda: up, secrets=self.secrets, client=self._client
         )
@@ -237,14 +241,14 @@ class ComposeEnvironment:
             case Lift() if call.condition in RESOURCES:
                 await self._limits.lift(spec.name, call.layer, call.condition)
             case Impose(condition=NamedLever()) | Lift(condition="named-lever"):
-                await self._acts.change(call, spec)
+                await self._actions.change(call, spec)
             case _:
                 raise EnvironmentProblem(f"{lever_name(call)} is not possible on {spec.name}, because it is a container")
 
     async def observe(self) -> dict[str, MemberState]:
         """Return each member's current state, with its active faults. A member without a container is down."""
         links = await self._links.read_active_layers()
-        listed = await (await self._build_roster()).membership() if self._description.membership is not None else {}
+        listed = await (await self._build_membership_client()).membership() if self._description.membership is not None else {}
         found, states = await self.containers.all(), {}
         for name, spec in self._specs.items():
             counts = links.get(name, {})
@@ -254,7 +258,7 @@ class ComposeEnvironment:
                 layers=tuple(sorted(counts)),
                 counts=counts,
                 membership=listed.get(name, ""),
-                conditions=limits | await self._acts.seen(spec, frozen=name in found and found[name].paused),
+                conditions=limits | await self._actions.seen(spec, frozen=name in found and found[name].paused),
             )
         return states
 
@@ -360,7 +364,7 @@ class ComposeEnvironment:
 
 async def _gather_fail_fast(awaitables: Iterable[Awaitable[None]]) -> None:
     """Run the awaitables concurrently. The first failure cancels the others and is raised."""
-    tasks = [asyncio.ensure_future(one) for one in awaitables]
+    tasks = [asyncio.ensure_future(awaitable) for awaitable in awaitables]
     try:
         await asyncio.gather(*tasks)
     finally:

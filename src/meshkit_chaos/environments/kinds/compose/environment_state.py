@@ -67,7 +67,9 @@ def resolve_state(request: EnvironmentRequest, engine: Mapping[str, str]) -> Env
     """
     description = with_absolute_paths(with_variables(request.description, request.variables))
     numbers = compose_settings_of(description).ports | {member.name: member.numbers for member in description.members}
-    ports = {one.name: {name: str(numbers[one.name][name]) for name in one.ports} for one in description.all_programs}
+    ports = {
+        program.name: {name: str(numbers[program.name][name]) for name in program.ports} for program in description.all_programs
+    }
     shared = environment_values(description, {}) | {f"{_ENGINE_PREFIX}{name}": text for name, text in engine.items()}
     shared |= {f"binary.{name}": str(binaries_directory(request.folder) / name) for name in description.binaries}
     for other in description.others:
@@ -79,7 +81,9 @@ def resolve_state(request: EnvironmentRequest, engine: Mapping[str, str]) -> Env
         for index, (name, own) in enumerate(ports.items(), start=1)
     }
     joined = joined_values(description, values)
-    members = tuple(_build_member_spec(one, description, values[one.name] | joined) for one in description.all_programs)
+    members = tuple(
+        _build_member_spec(program, description, values[program.name] | joined) for program in description.all_programs
+    )
     return EnvironmentState(
         id=request.id,
         marker=request.marker,
@@ -91,20 +95,18 @@ def resolve_state(request: EnvironmentRequest, engine: Mapping[str, str]) -> Env
     )
 
 
-def _build_member_spec(
-    described: ProgramDescription, description: EnvironmentDescription, values: dict[str, str]
-) -> MemberSpec:
+def _build_member_spec(program: ProgramDescription, description: EnvironmentDescription, values: dict[str, str]) -> MemberSpec:
     """Build the spec of a member, client or dependency container, with its placeholders filled in from ``values``."""
-    spec = MemberSpec(name=described.name, argv=(), env={}, folder="", log="", values=values)
-    if not isinstance(described, MemberDescription):
-        client = isinstance(described, ClientDescription)
-        return structs.replace(spec, metrics=render(described.metrics, values), client=client, dependency=not client)
+    spec = MemberSpec(name=program.name, argv=(), env={}, folder="", log="", values=values)
+    if not isinstance(program, MemberDescription):
+        client = isinstance(program, ClientDescription)
+        return structs.replace(spec, metrics=render(program.metrics, values), client=client, dependency=not client)
     joining = description.membership.env if description.membership is not None else {}
     return structs.replace(
         spec,
-        argv=tuple(render(text, values) for text in described.command),
-        env={name: render(text, values) for name, text in described.env.items()},
+        argv=tuple(render(text, values) for text in program.command),
+        env={name: render(text, values) for name, text in program.env.items()},
         joining={name: render(text, values) for name, text in joining.items()},
-        binary=binary_name_of(described.command),
+        binary=binary_name_of(program.command),
         metrics=render(description.metrics.url, values) if description.metrics else "",
     )

@@ -51,7 +51,7 @@ class ContainerLinks:
     ) -> None:
         self._containers, self._ports = containers, ports
         self._helpers = LinkHelpers(containers.engine, containers.project, image)
-        self._notes = UndoRecords(folder / "links", LinkLayer)
+        self._undo_records = UndoRecords(folder / "links", LinkLayer)
         self._clock = SystemClock()
         self._keeps_helpers = False
         self.turn = asyncio.Lock()
@@ -79,7 +79,7 @@ class ContainerLinks:
                 raise EnvironmentProblem(f"{name} has no port {call.policy.port!r}", hint="define it under `ports`")
         layer = LinkLayer(call, self._clock.wall_ns() + call.lasting.ns)
         async with self.turn:
-            self._notes.write(layer.key, layer)
+            self._undo_records.write(layer.key, layer)
             await self._sync_rules()
 
     async def unshape(self, call: Unshape) -> None:
@@ -87,9 +87,9 @@ class ContainerLinks:
         key = layer_key(call.member, call.layer)
         async with self.turn:
             await self._sync_rules(without=key)
-            if not self._keeps_helpers and self._notes.all().keys() <= {key}:
+            if not self._keeps_helpers and self._undo_records.all().keys() <= {key}:
                 await self._helpers.remove()
-            self._notes.delete(key)
+            self._undo_records.delete(key)
 
     async def reapply(self) -> None:
         """Reinstall the rules of the active network faults after a member's container has started.
@@ -97,13 +97,13 @@ class ContainerLinks:
         A restarted member has an empty network namespace, and may have a new address. The caller must hold the lock
         ``self.turn``.
         """
-        if self._notes.all():
+        if self._undo_records.all():
             await self._sync_rules()
 
     async def read_active_layers(self) -> dict[str, dict[str, PacketCounts]]:
         """Return the packet counts of the network faults that are installed in the kernel, by sending member and fault id."""
         async with self.turn:
-            recorded = self._notes.all()
+            recorded = self._undo_records.all()
             if not recorded and not await self._helpers.listed():
                 return {}
             up, layers = await self._running_members(), self._unexpired(recorded.values())
@@ -127,7 +127,7 @@ class ContainerLinks:
 
         ``without`` is the key of a fault to leave out, because it is being removed.
         """
-        recorded, up = self._notes.all(), await self._running_members()
+        recorded, up = self._undo_records.all(), await self._running_members()
         found = await self._read_rules(up, required=_affected_members(recorded.values()))
         layers = self._unexpired(layer for key, layer in recorded.items() if key != without)
         now, endpoints = self._clock.wall_ns(), self._endpoints(up)
@@ -146,7 +146,7 @@ class ContainerLinks:
         A helper container is first started for each ``required`` member that lacks one.
         """
         running = await self._helpers.listed()
-        lasting_s = self._helper_lifetime_s(self._unexpired(self._notes.all().values()))
+        lasting_s = self._helper_lifetime_s(self._unexpired(self._undo_records.all().values()))
 
         async def read_member_rules(member: Container) -> InstalledRules:
             if not running.get(helper := helper_name(member)):
@@ -168,17 +168,17 @@ class ContainerLinks:
         ``up`` holds the members' containers from before the operations. A member that died in the meantime has lost its network
         fault rules, so its error is ignored and it is left out.
         """
-        done = {}
+        results = {}
         for name, result in zip(work, await asyncio.gather(*work.values(), return_exceptions=True), strict=True):
             if not isinstance(result, BaseException):
-                done[name] = result
+                results[name] = result
             elif (
                 (current := await self._containers.find(name)) is not None
                 and current.up
                 and current.identity == up[name].identity
             ):
                 raise result
-        return done
+        return results
 
     async def _running_members(self) -> dict[str, Container]:
         """Return the containers of the running members that have their own network namespace.
@@ -213,10 +213,12 @@ def _count_packets(
     ``parts`` pairs each table that the fault needs with the installed rules of that table's member. Only htb counts delayed
     packets. netem does not count the packets that it delays, duplicates or corrupts.
     """
-    counters = [one for rules in installed for table, one in rules.tables.items() if layer_key_of_table(table) == layer.key]
+    counters = [
+        counter for rules in installed for table, counter in rules.tables.items() if layer_key_of_table(table) == layer.key
+    ]
     queues = {table.queue: rules.queues[table.queue] for rules, table in parts if table.queue in rules.queues}.values()
     return PacketCounts(
-        seen=sum(one["seen"] for one in counters),
-        dropped=sum(one["dropped"] for one in counters) + sum(dropped for _, dropped in queues),
-        delayed=sum(held for held, _ in queues) if layer.call.policy.rate else None,
+        seen=sum(counter["seen"] for counter in counters),
+        dropped=sum(counter["dropped"] for counter in counters) + sum(dropped for _, dropped in queues),
+        delayed=sum(delayed for delayed, _ in queues) if layer.call.policy.rate else None,
     )

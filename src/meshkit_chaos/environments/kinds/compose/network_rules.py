@@ -135,7 +135,7 @@ def combine_queue_settings(*policies: LinkPolicy) -> Netem | None:
     Returns None if the faults only drop packets, which needs no queue.
     """
     combined = structs.replace(
-        settings_by_class([structs.replace(one, only="all", port="") for one in policies])["all"], loss=0.0
+        settings_by_class([structs.replace(policy, only="all", port="") for policy in policies])["all"], loss=0.0
     )
     return combined if combined != Netem() else None
 
@@ -273,7 +273,7 @@ def parse_installed_rules(output: str) -> InstalledRules:
         if (counter := entry.get("counter")) and re.fullmatch(f"{_PREFIX}[0-9a-f_]+", counter["table"]):
             tables.setdefault(counter["table"], {})[counter["name"]] = counter["packets"]
     queues: dict[int, tuple[int, int]] = {}
-    for number, dropped, held in re.findall(rf"class htb {_HANDLE}:(\w+) .*\n.*dropped (\d+), overlimits (\d+)", output):
+    for number, dropped, delayed in re.findall(rf"class htb {_HANDLE}:(\w+) .*\n.*dropped (\d+), overlimits (\d+)", output):
         before = queues.get(int(number, 16), (0, 0))  # from another device
-        queues[int(number, 16)] = (before[0] + int(held), before[1] + int(dropped))
+        queues[int(number, 16)] = (before[0] + int(delayed), before[1] + int(dropped))
     return InstalledRules(tables=tables, queues=queues, has_root=f"qdisc htb {_HANDLE}:" in output)

@@ -46,7 +46,7 @@ class ContainerLimits:
 
     def __init__(self, containers: ProjectContainers, folder: Path) -> None:
         self._containers, self._engine = containers, containers.engine
-        self._notes = UndoRecords(folder / "limits", _LimitLayer)
+        self._undo_records = UndoRecords(folder / "limits", _LimitLayer)
         self._meters: dict[str, asyncio.Task[None]] = {}
         self._usage: dict[tuple[str, ConditionName], tuple[ResourceUsage, ResourceUsage]] = {}
 
@@ -59,8 +59,8 @@ class ContainerLimits:
         usage = await self._fetch_usage(container) if RESOURCES[lever].depends_on_usage else None
         limit = RESOURCES[lever].requested(condition, usage or ResourceUsage(at=0))
         current = {name: container.facts["HostConfig"][name] or 0 for name in LIMIT_SETTINGS}  # null means no limit
-        before = next((one.before for one in self._layers(member)), current)
-        self._notes.write(
+        before = next((recorded.before for recorded in self._layers(member)), current)
+        self._undo_records.write(
             layer_key(member, layer), _LimitLayer(member=member, name=layer, lever=lever, limit=limit, before=before)
         )
         await self._apply_strictest(member, lever)
@@ -76,7 +76,7 @@ class ContainerLimits:
         ``layer`` is the id of the fault injection. ``lever`` is ``limit-cpu`` or ``limit-memory``.
         """
         await self._apply_strictest(member, lever, without=layer)
-        self._notes.delete(layer_key(member, layer))
+        self._undo_records.delete(layer_key(member, layer))
         self._usage.pop((member, lever), None)  # usage under this layer proves nothing about the others
 
     def seen(self, member: str, container: Container) -> dict[str, Reading]:
@@ -89,7 +89,7 @@ class ContainerLimits:
         for lever, resource in RESOURCES.items():
             first, last = self._usage.get((member, lever), (ResourceUsage(), ResourceUsage()))
             limit = resource.limit(container.facts["HostConfig"])
-            layers = [one.name for one in self._layers(member) if one.lever == lever]
+            layers = [layer.name for layer in self._layers(member) if layer.lever == lever]
             figures = resource.measure(limit, first, last) | {Figure.PROCESSES_OUTSIDE: float(not limit)}
             readings |= dict.fromkeys(layers, Reading.of(lever, figures))
             if limit and not layers:
@@ -108,16 +108,16 @@ class ContainerLimits:
 
     def _layers(self, member: str) -> list[_LimitLayer]:
         """Return the undo records of the CPU and memory limits that faults have put on a member."""
-        return [layer for layer in self._notes.all().values() if layer.member == member]
+        return [layer for layer in self._undo_records.all().values() if layer.member == member]
 
     async def _apply_strictest(self, member: str, lever: ConditionName, *, without: str = "") -> None:
         """Set a container's CPU or memory limit to the strictest of its original limit and those of the active faults.
 
         ``lever`` is ``limit-cpu`` or ``limit-memory``. ``without`` is the id of a fault to ignore, because it is being removed.
         """
-        layers, resource = [one for one in self._layers(member) if one.lever == lever], RESOURCES[lever]
+        layers, resource = [layer for layer in self._layers(member) if layer.lever == lever], RESOURCES[lever]
         if layers and (container := await self._containers.find(member)) is not None:
-            limits = [resource.limit(layers[0].before), *(one.limit for one in layers if one.name != without)]
+            limits = [resource.limit(layers[0].before), *(layer.limit for layer in layers if layer.name != without)]
             body = resource.build_update(layers[0].before, min(filter(None, limits), default=0))
             await self._engine.request("POST", f"{container.path}/update", body=body)
 

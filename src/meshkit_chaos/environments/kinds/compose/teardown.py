@@ -52,12 +52,12 @@ async def _remove_all_once(engine: DockerEngine, project: str, anonymous: Collec
         "containers", label
     )
     errors = await asyncio.gather(
-        *(_remove_resource(engine, "container", one["Names"][0].lstrip("/"), one["Id"]) for one in listed)
+        *(_remove_resource(engine, "container", resource["Names"][0].lstrip("/"), resource["Id"]) for resource in listed)
     )
-    rest = [("network", one["Name"], one["Id"]) for one in await engine.list_by_label("networks", label)]
-    rest += [("volume", one["Name"], one["Name"]) for one in await engine.list_by_label("volumes", label)]
+    rest = [("network", resource["Name"], resource["Id"]) for resource in await engine.list_by_label("networks", label)]
+    rest += [("volume", resource["Name"], resource["Name"]) for resource in await engine.list_by_label("volumes", label)]
     rest += [("volume", name, name) for name in anonymous if await engine.get(f"/volumes/{name}") is not None]
-    errors += await asyncio.gather(*(_remove_resource(engine, *one) for one in rest))
+    errors += await asyncio.gather(*(_remove_resource(engine, *resource) for resource in rest))
     return bool(listed or rest), [message for message in errors if message]
 
 

@@ -20,8 +20,8 @@ class UndoRecords(Generic[T]):
     Reading and writing raise EnvironmentProblem. Deleting a record needs no free disk space.
     """
 
-    def __init__(self, folder: Path, of: type[T]) -> None:
-        self._folder, self._type = folder, of
+    def __init__(self, folder: Path, record_type: type[T]) -> None:
+        self._folder, self._type = folder, record_type
 
     def all(self) -> dict[str, T]:
         """Return all stored undo records, by key."""

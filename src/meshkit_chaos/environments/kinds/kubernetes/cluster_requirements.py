@@ -117,7 +117,7 @@ def find_cluster_needs(
     for scenario in scenarios:
         found.update(_needs_of_faults(scenario, mesh))
         checks += [indicator.probe.check for indicator in scenario.indicators if indicator.probe]
-        checks += [one.check for one in scenario.prerequisites if isinstance(one, CheckPrerequisite)]
+        checks += [prerequisite.check for prerequisite in scenario.prerequisites if isinstance(prerequisite, CheckPrerequisite)]
     if mesh.pause_helper is not None and found.intersection(LIMIT_NEEDS):
         found.add(ClusterNeed.METERING)
     if mesh.reach != "direct":
@@ -143,7 +143,9 @@ def _needs_of_faults(scenario: Scenario, mesh: KubernetesSettings) -> Iterator[C
 def _environment_checks(description: EnvironmentDescription) -> Iterator[Check | None]:
     """Yield the checks in an environment file: for roles, readiness, draining, named actions and metrics."""
     yield from description.roles.values()
-    yield from (one.check for one in (description.ready, description.drain, *description.named_levers.values()) if one)
+    yield from (
+        settings.check for settings in (description.ready, description.drain, *description.named_levers.values()) if settings
+    )
     if description.drain is not None:
         yield description.drain.until
     if description.metrics is not None and description.metrics.url:

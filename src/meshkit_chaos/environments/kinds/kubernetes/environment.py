@@ -95,7 +95,7 @@ class KubernetesEnvironment:
         )
         self._levers = PodLevers(self.scope)
         self._checker = PodChecker(state, self.scope, secrets=self.secrets, folder=folder)
-        self._acts = MemberActions(folder, description, dict, self._checker)
+        self._actions = MemberActions(folder, description, dict, self._checker)
 
     def capabilities(self) -> Capabilities:
         return capabilities_of(self._description)
@@ -177,7 +177,7 @@ class KubernetesEnvironment:
         leftovers = await kill_orphaned_commands(self._folder)
         try:
             if self.scope.mesh.deploy is None:
-                await self.scope.lease.give_back(self._levers.undo_all)
+                await self.scope.lease.release(self._levers.undo_all)
                 return leftovers
             with contextlib.suppress(EnvironmentProblem):  # a leftover fault blocks the deletion, which reports it
                 await self._levers.undo_all()
@@ -188,7 +188,7 @@ class KubernetesEnvironment:
 
     async def close(self) -> None:
         with contextlib.suppress(EnvironmentProblem):  # the Lease then expires, and the next run cleans up
-            await self.scope.lease.give_back(self._levers.undo_all)
+            await self.scope.lease.release(self._levers.undo_all)
         await self._levers.close()
         await self._checker.close()
         await self.scope.api.close()
@@ -236,7 +236,7 @@ class KubernetesEnvironment:
         """Run one action on a member, with a drain before a stop and a wait for readiness after a start."""
         match call:
             case Impose(condition=NamedLever()) | Lift(condition="named-lever"):
-                await self._acts.change(call, self._specs[call.member])
+                await self._actions.change(call, self._specs[call.member])
                 return
             case Stop(drain=True) if (await self.observe())[call.member].up:
                 await drain(call.member, self._description.drain, self.check)
@@ -269,7 +269,7 @@ class KubernetesEnvironment:
     async def observe(self) -> dict[str, MemberState]:
         return {
             member: structs.replace(
-                state, conditions=state.conditions | await self._acts.seen(self._specs[member], frozen=state.paused)
+                state, conditions=state.conditions | await self._actions.seen(self._specs[member], frozen=state.paused)
             )
             for member, state in (await self._levers.observe()).items()
         }

@@ -70,9 +70,9 @@ class NamespaceLease:
         try:
             if (found := await self._api.find(self._path)) is not None:
                 self._raise_if_held(found)
-                self._keep(await self._api.replace(self._path, {**found, "spec": self._build_spec()}))
-                await self.give_back(clean_up)
-            self._keep(
+                self._start_renewing(await self._api.replace(self._path, {**found, "spec": self._build_spec()}))
+                await self.release(clean_up)
+            self._start_renewing(
                 await self._api.create(LEASES.path(self._namespace), LEASES.new({"name": LEASE_NAME}, spec=self._build_spec()))
             )
         except ApiRefusal as error:
@@ -103,7 +103,7 @@ class NamespaceLease:
             "renewTime": format_timestamp(self._api.now()),
         }
 
-    def _keep(self, lease: KubeObject) -> None:
+    def _start_renewing(self, lease: KubeObject) -> None:
         """Remember a Kubernetes Lease that was just acquired, and start renewing it in the background."""
         self._uid = lease["metadata"]["uid"]
         self._renewing = asyncio.create_task(self._renew_forever())
@@ -154,7 +154,7 @@ class NamespaceLease:
                 else:
                     return
 
-    async def give_back(self, clean_up: CleanUp) -> None:
+    async def release(self, clean_up: CleanUp) -> None:
         """Release the namespace: call ``clean_up`` to revert any faults, then delete the Kubernetes Lease.
 
         If ``clean_up`` raises, the Lease stays until it expires, and the next run retries the clean-up.

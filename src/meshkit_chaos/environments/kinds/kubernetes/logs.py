@@ -37,7 +37,7 @@ async def collect_pod_logs(scope: ActionContext, into: Path, redactor: Redactor)
                 save_file(
                     member,
                     "events.log",
-                    b"".join(_format_event(one) for one in events if dig(one, "involvedObject.name") == pod.name),
+                    b"".join(_format_event(event) for event in events if dig(event, "involvedObject.name") == pod.name),
                 )
     except (EnvironmentProblem, OSError) as error:
         collected.append(ProblemNoted(where="logs", message=str(error)))

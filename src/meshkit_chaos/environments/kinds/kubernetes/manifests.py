@@ -73,13 +73,15 @@ async def read_manifests(mesh: KubernetesSettings) -> list[Manifest]:
     for path in map(Path, mesh.deploy.manifests if mesh.deploy is not None else ()):
         texts = {path: await _run_kustomize(path)} if _is_kustomization(path) else _read_files(path)
         found += [
-            one
+            manifest
             for source, text in texts.items()
-            for one in _parse_manifests(source, text.replace(NAMESPACE_PLACEHOLDER, namespace))
+            for manifest in _parse_manifests(source, text.replace(NAMESPACE_PLACEHOLDER, namespace))
         ]
     return sorted(
         found,
-        key=lambda one: _CREATED_FIRST.index(one.body["kind"]) if one.body["kind"] in _CREATED_FIRST else len(_CREATED_FIRST),
+        key=lambda manifest: (
+            _CREATED_FIRST.index(manifest.body["kind"]) if manifest.body["kind"] in _CREATED_FIRST else len(_CREATED_FIRST)
+        ),
     )
 
 
@@ -122,15 +124,15 @@ def _find_manifest_files(folder: Path) -> list[Path]:
 
     Hidden files are skipped, because a mounted ConfigMap has a second copy of each file in a hidden directory.
     """
-    found = (one for one in folder.rglob("*") if one.suffix in _SUFFIXES)
-    return sorted(one for one in found if not any(part.startswith(".") for part in one.relative_to(folder).parts))
+    found = (path for path in folder.rglob("*") if path.suffix in _SUFFIXES)
+    return sorted(path for path in found if not any(part.startswith(".") for part in path.relative_to(folder).parts))
 
 
 def _load_documents(text: str) -> list[Any]:
     """Parse text as one JSON document, or else as a stream of YAML documents."""
     with contextlib.suppress(ValueError):
         return [json.loads(text)]  # JSON may be indented with tabs, unlike YAML
-    return [one for one in yaml.load_all(text, _KubectlLoader) if one is not None]
+    return [document for document in yaml.load_all(text, _KubectlLoader) if document is not None]
 
 
 def _parse_manifests(source: Path, text: str) -> Iterator[Manifest]:
@@ -158,11 +160,11 @@ async def load_validated_manifests(
     ``count`` is the expected number of replicas. Raises CannotRun with every reason.
     """
     manifests, namespace = await read_manifests(mesh), mesh.namespace or NAMESPACE_PLACEHOLDER
-    served = {version: await api.list_resource_types(version) for version in {one.body["apiVersion"] for one in manifests}}
+    served = {version: await api.list_resource_types(version) for version in {entry.body["apiVersion"] for entry in manifests}}
     found, reasons = [], []
     for manifest in manifests:
         version, kind = manifest.body["apiVersion"], manifest.body["kind"]
-        resource = next((one for one in served[version] if one["kind"] == kind and "/" not in one["name"]), None)
+        resource = next((entry for entry in served[version] if entry["kind"] == kind and "/" not in entry["name"]), None)
         if resource is None:
             reasons.append(f"{manifest}: this cluster does not support {kind} in {version}")
         elif kind == "Namespace":
@@ -177,7 +179,7 @@ async def load_validated_manifests(
         else:
             found.append((ApiResource(version, kind, resource["name"]), manifest))
     wanted = (WORKLOADS[mesh.workload_kind].kind, mesh.workload)
-    workload = next((one.body for one in manifests if (one.body["kind"], name_of(one.body)) == wanted), None)
+    workload = next((entry.body for entry in manifests if (entry.body["kind"], name_of(entry.body)) == wanted), None)
     reasons += (
         find_workload_spec_problems(workload, mesh, needs, count=count)
         if workload

@@ -86,7 +86,7 @@ class MemberPod:
     @property
     def not_ready_reason(self) -> str:
         """The reason why the pod is not ready, as ``kubectl describe`` would show it."""
-        unmet = [one for one in dig(self.raw, "status.conditions", ()) if one["status"] != "True"]
+        unmet = [condition for condition in dig(self.raw, "status.conditions", ()) if condition["status"] != "True"]
         cause = dig(self.status, "state.waiting") or dig(self.status, "state.terminated") or (unmet[0] if unmet else {})
         text = ": ".join(filter(None, (cause.get("reason"), cause.get("message"))))
         return f"pod {self.name}: {text or dig(self.raw, 'status.phase', 'Pending')}"
@@ -135,7 +135,7 @@ class WorkloadPods:
         return found
 
     @property
-    def missing(self) -> str:
+    def missing_workload_message(self) -> str:
         """The error message that reports that the StatefulSet or Deployment does not exist."""
         mesh, server = self._mesh, self._api.connection.context.cluster.server
         return f"there is no {mesh.workload_kind} {mesh.workload} in namespace {mesh.namespace} of {server}"
@@ -144,7 +144,7 @@ class WorkloadPods:
         """Fetch the current pod of each member from the Kubernetes API. Members without a pod are left out."""
         if not self._selector and await self.fetch_workload() is None:
             if self._mesh.deploy is None:
-                raise EnvironmentProblem(self.missing)
+                raise EnvironmentProblem(self.missing_workload_message)
             return {}
         return self._assign_to_members(await self._api.items(PODS.path(self._mesh.namespace), self._selector))
 
@@ -157,7 +157,7 @@ class WorkloadPods:
     async def until(self, member: str, predicate: Callable[[MemberPod | None], bool]) -> None:
         """Watch a member's pod until the predicate is true. The predicate gets None if the member has no pod."""
         if not self._selector and await self.fetch_workload() is None:
-            raise EnvironmentProblem(self.missing)
+            raise EnvironmentProblem(self.missing_workload_message)
         selector = {"labelSelector": self._selector}
         await self._api.until(
             PODS.path(self._mesh.namespace), selector, lambda pods: predicate(self._assign_to_members(pods).get(member))
@@ -165,11 +165,11 @@ class WorkloadPods:
 
     def _assign_to_members(self, listed: list[KubeObject]) -> dict[str, MemberPod]:
         """Map the listed pods to members, and store the result in ``last``."""
-        pods = {name_of(one): MemberPod(one, self._container) for one in listed if self._owns(one)}
+        pods = {name_of(pod): MemberPod(pod, self._container) for pod in listed if self._owns(pod)}
         if self._mesh.workload_kind == "statefulset":
             slots = {member: member for member in self.members}
         else:
-            slots = self._keep(assign_slots(self.members, self._slots, pods))
+            slots = self._save_slots(assign_slots(self.members, self._slots, pods))
         self.last = {member: pods[name] for member, name in slots.items() if name in pods}
         return self.last
 
@@ -178,9 +178,9 @@ class WorkloadPods:
         owner = ("StatefulSet", self._mesh.workload)
         if self._mesh.workload_kind == "deployment":
             owner = ("ReplicaSet", f"{self._mesh.workload}-{dig(pod, 'metadata.labels.pod-template-hash')}")
-        return any((one["kind"], one["name"]) == owner for one in dig(pod, "metadata.ownerReferences", ()))
+        return any((reference["kind"], reference["name"]) == owner for reference in dig(pod, "metadata.ownerReferences", ()))
 
-    def _keep(self, slots: dict[str, str]) -> dict[str, str]:
+    def _save_slots(self, slots: dict[str, str]) -> dict[str, str]:
         """Remember which pod name belongs to each member, and save that assignment to disk if it changed."""
         if slots != self._slots and self._file is not None:
             with contextlib.suppress(OSError):  # faults are labelled by member, so a revert works without it

@@ -39,15 +39,15 @@ class PodChecker:
             if any("${member.pod}" in word for word in check.argv):  # the path that `kubectl exec` takes
                 register_relay(API_SERVER, self._pods.fetch_workload)
             try:
-                ended = await self._run_command(
+                result = await self._run_command(
                     member, check.argv, what=f"the check {check.argv[0]!r} of {member}", within=timeout
                 )
             except (EnvironmentProblem, CannotRun) as error:
                 return CheckResult(False, error.message)
-            return command_result(check.argv[0], ended.status, ended.tail)
+            return command_result(check.argv[0], result.status, result.tail)
         return await run_redacted_check(
             check,
-            values=self._values(member),
+            values=self._template_values(member),
             secrets=self._secrets,
             may_run=command_allowlist.NO_COMMANDS,
             client=self.client,
@@ -72,9 +72,9 @@ class PodChecker:
         """Run a local command with a member's template values and environment variables."""
         runner = CommandRunner.beside(self._document, secrets=self._secrets, may_run=self.may_run)
         env = {name: self._secrets.reveal(text) for name, text in self._specs[member].env.items()}
-        return await runner.run(argv, what=what, values=self._values(member), env=env, within=within, ledger=ledger)
+        return await runner.run(argv, what=what, values=self._template_values(member), env=env, within=within, ledger=ledger)
 
-    def _values(self, member: str) -> dict[str, str]:
+    def _template_values(self, member: str) -> dict[str, str]:
         """Return the values for a member's ``${...}`` placeholders, including the name of its current pod."""
         pod = self._pods.last.get(member)
         return {**self._specs[member].values, "member.pod": pod.name if pod is not None else member}

@@ -24,13 +24,13 @@ class PodStartTimes:
         self.earliest: dict[str, int] = {}
         self.latest: dict[str, int] = {}
         self._clock = clock
-        self._ended: dict[str, str] = {}
-        self._ending_since: dict[str, int] = {}
+        self._stopped_pod_uids: dict[str, str] = {}
+        self._stopping_since: dict[str, int] = {}
 
     def record_stopping(self, member: str, pod: MemberPod | None) -> None:
         """Record that a member is about to be killed or stopped."""
-        self._ended[member] = pod.uid if pod is not None else ""
-        self._ending_since[member] = self._clock.monotonic_ns()
+        self._stopped_pod_uids[member] = pod.uid if pod is not None else ""
+        self._stopping_since[member] = self._clock.monotonic_ns()
 
     def expect_start(self, member: str) -> None:
         """Clear a member's previous start time, because the member is about to be started."""
@@ -45,16 +45,16 @@ class PodStartTimes:
         if pod is None:
             return False
         containers = [pod.status] if pod.running else []
-        if self._ended.get(member, pod.uid) != pod.uid:
+        if self._stopped_pod_uids.get(member, pod.uid) != pod.uid:
             containers = [*dig(pod.raw, "status.initContainerStatuses", ()), *dig(pod.raw, "status.containerStatuses", ())]
-        states = [one.get("state", {}) for one in containers]
+        states = [entry.get("state", {}) for entry in containers]
         started = [state[name] for state in states for name in ("running", "terminated") if name in state]
         if not started:
             return False
         now = self.latest[member] = self._clock.monotonic_ns()
-        stamps = [datetime.fromisoformat(one["startedAt"]).timestamp() for one in started if one.get("startedAt")]
-        if stamps and member in self._ending_since:
+        stamps = [datetime.fromisoformat(entry["startedAt"]).timestamp() for entry in started if entry.get("startedAt")]
+        if stamps and member in self._stopping_since:
             by_node = round(min(stamps)) * _SECOND - self._clock.wall_ns() + now
             # `startedAt` is rounded down to seconds. If it lies in the future, the node's clock is ahead.
-            self.earliest[member] = max(by_node if by_node <= now else now - _MAX_REPORT_DELAY_NS, self._ending_since[member])
+            self.earliest[member] = max(by_node if by_node <= now else now - _MAX_REPORT_DELAY_NS, self._stopping_since[member])
         return True

@@ -35,7 +35,7 @@ async def find_cluster_problems(api: KubeApi, mesh: KubernetesSettings, needs: C
     if any(need in needs for need in CHAOS_MESH_NEEDS) and not await api.list_resource_types(POD_CHAOS.version):
         reasons.append("Chaos Mesh is not installed; it is needed for kill, network faults, and a stop with a hold")
     resizes = ClusterNeed.CPU in needs or ClusterNeed.MEMORY in needs
-    if resizes and all(one["name"] != "pods/resize" for one in await api.list_resource_types(PODS.version)):
+    if resizes and all(resource["name"] != "pods/resize" for resource in await api.list_resource_types(PODS.version)):
         reasons.append(
             "this cluster cannot resize pods in place (Kubernetes 1.33), which cpu-pressure and memory-pressure need"
         )
@@ -63,25 +63,25 @@ async def explain_cannot_meter(api: KubeApi, mesh: KubernetesSettings) -> str:
         return denied
     if not mesh.helper_namespace:  # the run's own namespace does not exist yet
         return ""
-    trial = build_meter_pod({"name": "meshkit-chaos-trial"}, image=mesh.pause_helper.image, node="any", pod_uid="0")
-    return await _try_admission(api, "the helper pod that measures limits", PODS.path(mesh.helper_namespace), trial)
+    test_pod = build_meter_pod({"name": "meshkit-chaos-trial"}, image=mesh.pause_helper.image, node="any", pod_uid="0")
+    return await _try_admission(api, "the helper pod that measures limits", PODS.path(mesh.helper_namespace), test_pod)
 
 
 async def _describe_missing_rights(api: KubeApi, mesh: KubernetesSettings, needs: Collection[ClusterNeed]) -> str:
     """Return a message that lists the needed rights which the user lacks, or "" if there are none."""
     wanted = list(dict.fromkeys(right for need in needs for right in rights_for(need, mesh)))
     allowed = await gather_all(_has_right(api, right) for right in wanted)
-    denied = [right for right, may in zip(wanted, allowed, strict=True) if not may]
+    denied = [right for right, is_allowed in zip(wanted, allowed, strict=True) if not is_allowed]
     return f"this user may not {_format_rights(denied)} (`meshkit-chaos env rbac` prints the roles)" if denied else ""
 
 
-async def _try_admission(api: KubeApi, label: str, path: str, trial: KubeObject) -> str:
+async def _try_admission(api: KubeApi, label: str, path: str, body: KubeObject) -> str:
     """Create a Kubernetes object with ``dryRun``, and return why the cluster rejects it, or "" if it is admitted.
 
     ``label`` names the object in the message.
     """
     try:
-        await api.create(path, trial, DRY_RUN)
+        await api.create(path, body, DRY_RUN)
     except ApiRefusal as error:
         return f"the cluster does not admit {label}: {error.said} ({error.hint})".removesuffix(" ()")
     return ""
@@ -108,7 +108,7 @@ async def find_running_workload_problems(
     """Return the reasons why the needed faults cannot be injected into a workload that is already running."""
     workload = await pods.fetch_workload()
     if workload is None:
-        return [pods.missing]
+        return [pods.missing_workload_message]
     if reasons := list(find_workload_spec_problems(workload, mesh, needs, count=len(pods.members))):
         return reasons
     running = (await pods.fetch_pods()).values()
@@ -118,10 +118,12 @@ async def find_running_workload_problems(
             for pod in running
             if need in needs and (reason := explain_cannot_limit(pod.spec, resource))
         }
-    return reasons + [reason for trial in _build_trial_objects(mesh, needs) if (reason := await _try_admission(api, *trial))]
+    return reasons + [
+        reason for dry_run in _build_dry_run_objects(mesh, needs) if (reason := await _try_admission(api, *dry_run))
+    ]
 
 
-def _build_trial_objects(mesh: KubernetesSettings, needs: Collection[ClusterNeed]) -> Iterator[tuple[str, str, KubeObject]]:
+def _build_dry_run_objects(mesh: KubernetesSettings, needs: Collection[ClusterNeed]) -> Iterator[tuple[str, str, KubeObject]]:
     """Yield a harmless Kubernetes object for each needed fault type, to test with a dry run that it would be admitted.
 
     Each item is a description, an API path and a body. Webhooks and policies may reject what roles allow. These objects would
@@ -150,7 +152,7 @@ def find_workload_spec_problems(
         yield f"{label} has {replicas} replicas, but the blast radius was planned for {count}: check `count` under `members`"
     if dig(workload, "spec.ordinals.start"):
         yield f"{label} does not number its pods from 0, which the member names require"
-    containers = [str(dig(one, "name")) for one in dig(workload, "spec.template.spec.containers", ())]
+    containers = [str(dig(container, "name")) for container in dig(workload, "spec.template.spec.containers", ())]
     if mesh.container and mesh.container not in containers:
         yield f"{label} has no container {mesh.container}; it has {', '.join(containers)}"
     if ClusterNeed.LINKS in needs and dig(workload, "spec.template.spec.hostNetwork"):

@@ -65,7 +65,9 @@ async def delete_namespace(api: KubeApi, marker: str) -> None:
 
 def describe_deletion_blockers(namespace: KubeObject | None) -> str:
     """Return the messages of the status conditions that keep a namespace from being deleted."""
-    return "; ".join(one["message"] for one in dig(namespace, "status.conditions", ()) if one["status"] == "True")
+    return "; ".join(
+        condition["message"] for condition in dig(namespace, "status.conditions", ()) if condition["status"] == "True"
+    )
 
 
 async def fetch_latest_warning(api: KubeApi, namespace: str) -> str:
@@ -73,8 +75,8 @@ async def fetch_latest_warning(api: KubeApi, namespace: str) -> str:
 
     Only events show why a pod was never created or a volume never bound.
     """
-    warnings = [one for one in await api.items(EVENTS.path(namespace)) if one.get("type") == "Warning"]
-    latest = max(warnings, key=lambda one: str(dig(one, "lastTimestamp", "")), default=None)
+    warnings = [event for event in await api.items(EVENTS.path(namespace)) if event.get("type") == "Warning"]
+    latest = max(warnings, key=lambda event: str(dig(event, "lastTimestamp", "")), default=None)
     return f"the last warning, from {dig(latest, 'involvedObject.name')}: {dig(latest, 'message')}" if latest else ""
 
 

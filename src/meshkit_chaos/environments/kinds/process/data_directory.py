@@ -94,8 +94,8 @@ def _change_owner(folder: Path, owner: Owner | None) -> None:
 def _environment_parents(folder: Path) -> tuple[Path, ...]:
     """Return the ancestors of a member's directory, up to and including the environment's data directory."""
     above = folder.parents[:2]
-    ours = next((number for number, parent in enumerate(above, start=1) if (parent / _MARK_FILE).is_file()), 0)
-    return tuple(above[:ours])
+    depth = next((number for number, parent in enumerate(above, start=1) if (parent / _MARK_FILE).is_file()), 0)
+    return tuple(above[:depth])
 
 
 def _write_files(folder: Path, files: Mapping[str, str]) -> None:
@@ -112,15 +112,15 @@ def remove_data_folder(data: Path, marker: str) -> tuple[str, ...]:
     The directory is removed only if it was created for ``marker``, the environment's unique id. The file with that id is
     removed last.
     """
-    mark = data / _MARK_FILE
+    marker_file = data / _MARK_FILE
     try:
         if data.is_symlink() or not _has_marker(data, marker):
             return (f"the data directory {data} does not have the marker {marker}",)
         unmount_disks(data)
         for entry in list(data.iterdir()):
-            if entry != mark:
+            if entry != marker_file:
                 shutil.rmtree(entry) if entry.is_dir() and not entry.is_symlink() else entry.unlink()
-        mark.unlink(missing_ok=True)
+        marker_file.unlink(missing_ok=True)
         data.rmdir()
     except FileNotFoundError:
         return () if not data.exists() else (f"the data directory {data} changed while it was being removed",)
@@ -134,6 +134,6 @@ def _has_marker(data: Path, marker: str) -> bool:
 
     A directory with at most an empty id file also counts, because an interrupted creation or removal leaves that.
     """
-    mark = data / _MARK_FILE
-    text = mark.read_text(encoding="ascii", errors="replace") if mark.is_file() else ""
-    return text == marker or (not text and all(entry == mark for entry in data.iterdir()))
+    marker_file = data / _MARK_FILE
+    text = marker_file.read_text(encoding="ascii", errors="replace") if marker_file.is_file() else ""
+    return text == marker or (not text and all(entry == marker_file for entry in data.iterdir()))

@@ -78,17 +78,17 @@ from meshkit_chaos.slo import Check, CheckResult, Duration
 
 
 async def fetch_link_layers(
-    lab: IsolatedNetwork | None, is_switch_running: Callable[[], bool]
+    network: IsolatedNetwork | None, is_switch_running: Callable[[], bool]
 ) -> dict[str, dict[str, PacketCounts]]:
     """Return the packet counts of the active network faults in the members' isolated network, by member and fault id.
 
     The result is empty if there is no such network, or its packet switch process is gone. Raises EnvironmentProblem if the
     packet switch is running but does not respond.
     """
-    if lab is None or not is_switch_running():
+    if network is None or not is_switch_running():
         return {}
     try:
-        return await lab.layer_counts()
+        return await network.active_layers()
     except EnvironmentProblem:
         if is_switch_running():
             raise
@@ -117,7 +117,7 @@ class ProcessEnvironment:
         self._processes = MemberProcesses(marker=marker, data=data, secrets=self.secrets)
         self._launches = self._processes.launches
         self._conditions = MemberConditions(Path(data), marker, description, self._processes.running, access=self)
-        self._lab: IsolatedNetwork | None = None
+        self._network: IsolatedNetwork | None = None
         self._checker = MemberChecker(description, Path(data), marker=marker, secrets=self.secrets, may_run=may_run)
 
     @classmethod
@@ -173,12 +173,12 @@ class ProcessEnvironment:
         self._specs = self._processes.specs = {spec.name: spec for spec in state.members}
         self._long_running = {name: spec for name, spec in self._specs.items() if not spec.once}
         if state.description.network is not None:
-            self._lab = IsolatedNetwork(
+            self._network = IsolatedNetwork(
                 Path(state.data),
                 {spec.name: spec.values["member.host"] for spec in state.members},
                 {spec.name: ports_of(spec) for spec in state.members},
             )
-            self._checker.lab = self._lab
+            self._checker.lab = self._network
 
     @property
     def state(self) -> EnvironmentState:
@@ -246,8 +246,8 @@ class ProcessEnvironment:
             save_state(self._folder, self.state)
 
     async def _start_network(self) -> None:
-        if self._lab is not None and (network := self._description.network) is not None:
-            process, _ = await self._lab.start(network, variables=marker_variables(self.marker, SWITCH))
+        if self._network is not None and (network := self._description.network) is not None:
+            process, _ = await self._network.start(network, variables=marker_variables(self.marker, SWITCH))
             self._processes.add(process)
 
     async def members(self) -> tuple[MemberUp, ...]:
@@ -266,8 +266,8 @@ class ProcessEnvironment:
             case Kill():
                 await self._signal(spec, signal.SIGKILL)
             case Stop():
-                how = self._description.drain if call.drain and spec.name in self._processes.running() else None
-                await drain(spec.name, how, self.check)
+                drain_settings = self._description.drain if call.drain and spec.name in self._processes.running() else None
+                await drain(spec.name, drain_settings, self.check)
                 async with self._conditions.lift_throttles_if_slow(spec, after_s=self._description.stop_within.seconds / 2):
                     await self._processes.stop(spec.name, within=self._description.stop_within)
             case Pause():
@@ -340,24 +340,24 @@ class ProcessEnvironment:
 
         If the packet switch process is gone, so are its faults, and there is nothing to remove.
         """
-        if self._lab is None:
+        if self._network is None:
             raise EnvironmentProblem(
                 f"environment {self._description.name} has no isolated network, which network faults need",
                 hint="add `network: isolated` to the environment file",
             )
         if isinstance(call, Shape) or SWITCH in self._processes.running():
-            await self._lab.change(call)
+            await self._network.change(call)
 
     async def observe(self) -> dict[str, MemberState]:
         """Return the state of every member. A member without processes is down.
 
         Raises EnvironmentProblem if a member is running but cannot be inspected.
         """
-        link_layers = await fetch_link_layers(self._lab, lambda: SWITCH in self._processes.running())
+        link_layers = await fetch_link_layers(self._network, lambda: SWITCH in self._processes.running())
         running = self._processes.running()
         self._processes.require_inspectable(running.keys() ^ self._long_running.keys())
         self._processes.shared_memory.record_new(process.pid for found in running.values() for process in found)
-        names = (*self._long_running, *(() if self._lab is None else (SWITCH,)))
+        names = (*self._long_running, *(() if self._network is None else (SWITCH,)))
         membership = {} if self._description.membership is None else await self._membership_client().membership()
         states = {
             name: build_member_state(running.get(name), self._launches, link_layers.get(name, {}), membership.get(name, ""))
@@ -383,11 +383,11 @@ class ProcessEnvironment:
                 return error
             return build_member_state(running.get(name), self._launches, {})
 
-        return {name: observe_member(name) for name in (*self._long_running, *(() if self._lab is None else (SWITCH,)))}
+        return {name: observe_member(name) for name in (*self._long_running, *(() if self._network is None else (SWITCH,)))}
 
     async def holders(self, role: str) -> frozenset[str]:
         """Return the members that currently have a role, such as leader."""
-        check_member = partial(self.check, closely=False)
+        check_member = partial(self.check, detailed=False)
         return await role_holders(role, self._description, check_member=check_member, timeout_of=lambda _: _ROLE_TIMEOUT)
 
     async def check(
@@ -396,13 +396,13 @@ class ProcessEnvironment:
         check: Check,
         timeout: Duration,  # noqa: ASYNC109  # part of the check
         *,
-        closely: bool = True,
+        detailed: bool = True,
     ) -> CheckResult:
         """Run an HTTP, TCP or command check against a member.
 
-        If ``closely`` is true, the member's TLS certificate is verified as a real client would verify it.
+        If ``detailed`` is true, the member's TLS certificate is verified as a real client would verify it.
         """
-        return await self._checker.run_check(member, check, timeout, values=self._specs[member].values, verify=closely)
+        return await self._checker.run_check(member, check, timeout, values=self._specs[member].values, verify=detailed)
 
     async def check_as(self, client: str, member: str, check: Check, timeout: Duration) -> CheckResult:  # noqa: ASYNC109  # as above
         """Run a check against a member from the network location of ``client``, so that network faults affect it."""
@@ -468,12 +468,12 @@ class ProcessEnvironment:
         """
         ready = self._description.readiness_check_of(spec.name)
         if ready is not None:
-            ended = partial(self._processes.has_exited, spec.name) if not spec.once else lambda: False
+            has_exited = partial(self._processes.has_exited, spec.name) if not spec.once else lambda: False
             await wait_until_ready(
                 spec,
                 ready,
-                check_member=partial(self.check, closely=False),
-                has_exited=ended,
+                check_member=partial(self.check, detailed=False),
+                has_exited=has_exited,
                 redactor=self.secrets.redactor,
                 spent=spent,
             )

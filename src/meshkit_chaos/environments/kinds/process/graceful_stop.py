@@ -58,11 +58,11 @@ async def _terminate_main_process(list_processes: ListProcesses) -> None:
 async def _terminate_remaining(list_processes: ListProcesses) -> None:
     """Send SIGTERM once to each remaining process, including new ones, until none is left."""
     signalled: set[str] = set()
-    while left := list_processes():
-        for process in left:
+    while remaining := list_processes():
+        for process in remaining:
             if process.identity not in signalled:
                 marked_processes.signal_process(process, signal.SIGTERM)
-        signalled |= {process.identity for process in left}
+        signalled |= {process.identity for process in remaining}
         await asyncio.sleep(_POLL_INTERVAL_S)
 
 

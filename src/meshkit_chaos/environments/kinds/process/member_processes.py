@@ -122,12 +122,12 @@ class MemberProcesses:
         """Stop the members gracefully, kill all other processes of the environment, and describe anything that remains."""
         self.shared_memory.record_mapped(process.pid for process in self._list_member_processes())
         terminate_top_down(self._list_member_processes, within_s=_TEARDOWN_GRACE_S)
-        left = marked_processes.kill_all(self._marker, within_s=_SIGNAL_TIMEOUT_S)
+        survivors = marked_processes.kill_all(self._marker, within_s=_SIGNAL_TIMEOUT_S)
         for child in self._children.values():
             with contextlib.suppress(subprocess.TimeoutExpired):
                 child.wait(timeout=0.2)
         hidden = marked_processes.kill_processes(self._find_hidden(self.specs), within_s=_SIGNAL_TIMEOUT_S)
-        running = (f"process {process.pid} ({process.member}) is still running" for process in (*left, *hidden))
+        running = (f"process {process.pid} ({process.member}) is still running" for process in (*survivors, *hidden))
         return (*running, *self.shared_memory.remove_orphans())
 
     def release_children(self) -> None:

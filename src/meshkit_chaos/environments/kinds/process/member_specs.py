@@ -125,9 +125,9 @@ def resolve_members(
     """
     variables = environment_values(description, overrides)
     variables |= {f"binary.{name}": str(binary_copy_path(data, name)) for name in description.binaries}
-    everyone = description.all_programs
-    names = [member.name for member in everyone]
-    count = sum(len(member.ports) for member in everyone)
+    programs = description.all_programs
+    names = [member.name for member in programs]
+    count = sum(len(member.ports) for member in programs)
     ports = iter(range(_PORTS.start, _PORTS.start + count) if description.network else free_ports(count))
     hosts = assign_addresses(marker, names) if description.network else dict.fromkeys(names, HOST)
     values = {
@@ -140,7 +140,7 @@ def resolve_members(
             **certificate_templates(description.certificates, str(member_data_dir(member, description, data))),
             **{f"member.port.{name}": str(next(ports)) for name in member.ports},
         }
-        for index, member in enumerate(everyone, start=1)
+        for index, member in enumerate(programs, start=1)
     }
     for other in description.others:
         own = values[other.name]
@@ -148,12 +148,12 @@ def resolve_members(
     values = {name: {**variables, **own} for name, own in values.items()}
     joined = joined_values(description, values)
     inherited = os.environ if environ is None else environ
-    for member in everyone:  # programs first: a missing server also lacks its user
+    for member in programs:  # programs first: a missing server also lacks its user
         if not binary_name_of(member.command):
             program = render(member.command[0], {**values[member.name], **joined})
             find_binary(program, variable=_variable_name(member.command[0]))
-    require_usable_accounts((render(entry.user, variables) for entry in everyone), data=Path(data))
-    return tuple(_build_spec(member, description, {**values[member.name], **joined}, inherited) for member in everyone)
+    require_usable_accounts((render(entry.user, variables) for entry in programs), data=Path(data))
+    return tuple(_build_spec(member, description, {**values[member.name], **joined}, inherited) for member in programs)
 
 
 def member_data_dir(member: ProgramDescription, description: EnvironmentDescription, data: str) -> Path:

@@ -65,11 +65,11 @@ class SharedMemoryTracker:
             before = (self._folder / _BEFORE).read_text(encoding="ascii").split()
         except OSError:
             return ()
-        ours = {
+        orphans = {
             name: target for name, target in _list_objects().items() if name not in before and (self._folder / name).exists()
         }
-        in_use = _mapped_objects(int(entry.name) for entry in Path("/proc").glob("[0-9]*")) if ours else set()
-        return tuple(problem for name, target in ours.items() if name not in in_use and (problem := _remove_object(target)))
+        in_use = _mapped_objects(int(entry.name) for entry in Path("/proc").glob("[0-9]*")) if orphans else set()
+        return tuple(problem for name, target in orphans.items() if name not in in_use and (problem := _remove_object(target)))
 
 
 def _list_objects() -> dict[str, Path | int]:

@@ -52,8 +52,8 @@ async def start_in_order(specs: Sequence[MemberSpec], steps: StartSteps, *, with
     for member in members:
         if clients and steps.has_exited(member.name):  # it may have exited for lack of a client
             await steps.start(member)
-    everyone = [*((member, spent) for member in members), *((client, NO_TIME) for client in clients)]
-    await asyncio.gather(*(steps.until_ready(spec, elapsed) for spec, elapsed in everyone))
+    waits = [*((member, spent) for member in members), *((client, NO_TIME) for client in clients)]
+    await asyncio.gather(*(steps.until_ready(spec, elapsed) for spec, elapsed in waits))
 
 
 async def _wait_before_clients(members: Sequence[MemberSpec], steps: StartSteps, head_start: Duration) -> Duration:
@@ -64,7 +64,7 @@ async def _wait_before_clients(members: Sequence[MemberSpec], steps: StartSteps,
     """
     waiting = [asyncio.ensure_future(steps.until_ready(member, NO_TIME)) for member in members]
     try:
-        _, late = await asyncio.wait(waiting, timeout=head_start.seconds, return_when=asyncio.FIRST_EXCEPTION)
+        _, pending = await asyncio.wait(waiting, timeout=head_start.seconds, return_when=asyncio.FIRST_EXCEPTION)
     finally:
         for task in waiting:
             task.cancel()
@@ -72,4 +72,4 @@ async def _wait_before_clients(members: Sequence[MemberSpec], steps: StartSteps,
     for result in results:
         if isinstance(result, Exception) and not isinstance(result, EnvironmentProblem):
             raise result
-    return head_start if late and not any(isinstance(result, EnvironmentProblem) for result in results) else NO_TIME
+    return head_start if pending and not any(isinstance(result, EnvironmentProblem) for result in results) else NO_TIME

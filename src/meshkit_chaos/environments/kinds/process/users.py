@@ -85,16 +85,16 @@ def require_usable_accounts(names: Iterable[str], *, data: Path) -> None:
 
 def members_with_other_user(description: EnvironmentDescription) -> frozenset[str]:
     """Return the members that run as a different user, as far as that is known before variables are filled in."""
-    ours = {""} | {found.pw_name for found in pwd.getpwall() if found.pw_uid == os.geteuid()}
-    others = {entry.name: entry.user for entry in description.all_programs if entry.user not in ours}
+    own_names = {""} | {found.pw_name for found in pwd.getpwall() if found.pw_uid == os.geteuid()}
+    others = {entry.name: entry.user for entry in description.all_programs if entry.user not in own_names}
     return frozenset(name for name, user in others.items() if os.geteuid() == 0 or _is_root(user))
 
 
 def has_capability(number: int) -> bool:
     """Return whether this process has the Linux capability with this number in its effective set."""
     status = Path("/proc/self/status").read_text(encoding="utf-8", errors="replace")
-    held = next((int(line.split()[1], 16) for line in status.splitlines() if line.startswith("CapEff:")), 0)
-    return bool(held >> number & 1)
+    effective = next((int(line.split()[1], 16) for line in status.splitlines() if line.startswith("CapEff:")), 0)
+    return bool(effective >> number & 1)
 
 
 def user_switch_unavailable_reason() -> str:

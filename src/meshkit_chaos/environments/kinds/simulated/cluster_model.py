@@ -12,7 +12,7 @@ from typing import Final
 
 from meshkit_chaos.environments.kinds.simulated.certificates import can_communicate
 from meshkit_chaos.environments.kinds.simulated.clocks import SimulatedClock
-from meshkit_chaos.environments.kinds.simulated.conditions import Effect, can_write, felt
+from meshkit_chaos.environments.kinds.simulated.conditions import Effect, can_write, effect_of_condition
 from meshkit_chaos.environments.kinds.simulated.lease import SimulatedLease
 from meshkit_chaos.environments.kinds.simulated.links import SimulatedLinks
 from meshkit_chaos.faults import (
@@ -95,7 +95,7 @@ class Mesh:
                 self.lease.update(
                     leader.clock.at(now), late=self.lost_at is not None, can_renew=self.may_lead(leader, available)
                 )
-                _let_early_ones_lead(self, available, now)
+                _take_lease_if_clock_ahead(self, available, now)
             self.lost_at = None
             return
         candidates = sorted(available, key=lambda member: member.stepped_down)
@@ -120,8 +120,10 @@ class Mesh:
 
         A leadership lease must first expire according to the candidate's clock, which currently shows ``clock_now``.
         """
-        ends = self.lease.expires_at() - clock_now + self._now if self.lease is not None and self.lease.since is not None else 0
-        return max(lost_at, ends) + self.election_ns
+        lease_expiry = (
+            self.lease.expires_at() - clock_now + self._now if self.lease is not None and self.lease.since is not None else 0
+        )
+        return max(lost_at, lease_expiry) + self.election_ns
 
     def _keeps_leadership(self, available: list[SimulatedMember]) -> bool:
         """Return whether the simulated cluster's current leader can go on leading.
@@ -137,8 +139,8 @@ class Mesh:
 
     def _holds_store_lease(self, leader: str | None) -> bool:
         """Return whether the leadership lease is kept in an external data store and is still valid by the leader's clock."""
-        shown = self.members[leader].clock.at(self._now) if leader is not None else self._now
-        return self.lease is not None and bool(self.lease.terms.store) and self.lease.is_valid(shown)
+        leader_time = self.members[leader].clock.at(self._now) if leader is not None else self._now
+        return self.lease is not None and bool(self.lease.terms.store) and self.lease.is_valid(leader_time)
 
     def may_lead(self, member: SimulatedMember, available: list[SimulatedMember]) -> bool:
         """Return whether a simulated member could be elected leader or renew its leadership lease now.
@@ -174,7 +176,7 @@ class Mesh:
         match call:
             case Kill() | Stop() | Leave():
                 if self.lease is not None and member.available and self.leader == member.name and not isinstance(call, Kill):
-                    self.lease.give_back()
+                    self.lease.release()
                 member.listed = member.listed and not isinstance(call, Leave)
                 member.up = member.paused = False
                 member.thawed.set()
@@ -209,16 +211,16 @@ class Mesh:
         return self.leader == name or self._now < member.believes_until
 
 
-def _let_early_ones_lead(mesh: Mesh, able: list[SimulatedMember], now: int) -> None:
+def _take_lease_if_clock_ahead(mesh: Mesh, available: list[SimulatedMember], now: int) -> None:
     """Let a simulated member whose clock runs ahead take over the leadership lease, which it sees as expired.
 
     The previous holder still believes that it leads until its next renewal, by its own clock.
     """
     lease, holder = mesh.lease, mesh.members[mesh.leader or ""]
-    if lease is None or lease.since is None or not any(member.clock.shifts for member in able):
+    if lease is None or lease.since is None or not any(member.clock.shifts for member in available):
         return
-    early = [member for member in able if member is not holder and member.clock.at(now) >= lease.expires_at()]
-    if early and mesh.may_lead(early[0], able):
+    early = [member for member in available if member is not holder and member.clock.at(now) >= lease.expires_at()]
+    if early and mesh.may_lead(early[0], available):
         holder.believes_until = now + lease.since + lease.terms.renewed.ns - holder.clock.at(now)
         mesh.leader, mesh.changes = early[0].name, mesh.changes + 1
         lease.take(early[0].clock.at(now))
@@ -233,30 +235,32 @@ def _change_condition(mesh: Mesh, member: SimulatedMember, call: Impose | Lift, 
     if isinstance(call, Lift):
         member.conditions.pop(call.layer, None)
     else:
-        again = member.conditions.get(call.layer) == call.condition
+        already_applied = member.conditions.get(call.layer) == call.condition
         member.conditions[call.layer] = call.condition
-        if not again:
-            _apply_effect(mesh, member, felt(call.condition, mesh.levers), now)
-    member.stalled = any(felt(condition, mesh.levers) == "unavailable" for condition in member.conditions.values())
+        if not already_applied:
+            _apply_effect(mesh, member, effect_of_condition(call.condition, mesh.levers), now)
+    member.stalled = any(
+        effect_of_condition(condition, mesh.levers) == "unavailable" for condition in member.conditions.values()
+    )
     if member.stalled:
         member.thawed.clear()
     elif not member.paused:
         member.thawed.set()
 
 
-def _apply_effect(mesh: Mesh, member: SimulatedMember, what: Effect, now: int) -> None:
+def _apply_effect(mesh: Mesh, member: SimulatedMember, effect: Effect, now: int) -> None:
     """Apply the immediate effect of a fault to a simulated member: kill it, restart it, or make it give up leadership."""
-    if what == "killed":
+    if effect == "killed":
         member.up = False
-    if what == "restarted" and member.up:
+    if effect == "restarted" and member.up:
         member.up = False
         mesh.advance(now)
         member.up, member.ready_at = True, now + mesh.rejoin_ns
-    if what == "new-leader" and mesh.leader == member.name:
+    if effect == "new-leader" and mesh.leader == member.name:
         for other in mesh.members.values():
             other.stepped_down = other is member
         if mesh.lease is not None:
-            mesh.lease.give_back()
+            mesh.lease.release()
         mesh.leader, mesh.lost_at = None, now
 
 
@@ -265,5 +269,5 @@ def _shift_clock(member: SimulatedMember, call: Impose | Lift, now: int) -> None
 
     A former leader goes by its own clock, so the time at which it stops believing that it leads moves with the change.
     """
-    by = member.clock.change(call, now)
-    member.believes_until -= by if member.believes_until > now else 0
+    jump_ns = member.clock.change(call, now)
+    member.believes_until -= jump_ns if member.believes_until > now else 0

@@ -122,7 +122,7 @@ def can_write(conditions: Iterable[Condition]) -> bool:
 Effect = Literal["nothing", "unavailable", "restarted", "killed", "new-leader"]
 
 
-def felt(condition: Condition, levers: Mapping[str, NamedLeverDescription]) -> Effect:
+def effect_of_condition(condition: Condition, levers: Mapping[str, NamedLeverDescription]) -> Effect:
     """Return a fault's effect on a simulated member: nothing, unavailable, restarted, killed or a new leader.
 
     The user-defined actions in ``levers`` declare their own effect. A killed child process is restarted by its supervisor.

@@ -101,12 +101,19 @@ class SimulatedEnvironment:
         variables |= {
             f"secret.{key}": secret_reference(key) for key in self._description.secrets
         }  # the real values are never needed
-        own = {"member.name": name, "member.index": str(self.mesh.members[name].number)}
-        own |= certificate_templates(self._description.certificates, "/nowhere")
+        member_values = {"member.name": name, "member.index": str(self.mesh.members[name].number)}
+        member_values |= certificate_templates(self._description.certificates, "/nowhere")
         numbers = {f"member.port.{port}": str(2379 + index) for index, port in enumerate(ports)}
         for other in self._description.others:
             variables |= address_templates(other, other.name, dict(zip(other.ports, map(str, count(2379)), strict=False)))
-        return {**variables, **own, **numbers, "member.host": name, "member.dir": "/nowhere", "environment.dir": "/nowhere"}
+        return {
+            **variables,
+            **member_values,
+            **numbers,
+            "member.host": name,
+            "member.dir": "/nowhere",
+            "environment.dir": "/nowhere",
+        }
 
     def capabilities(self) -> Capabilities:
         return Capabilities(
@@ -130,8 +137,8 @@ class SimulatedEnvironment:
         )
 
     async def pull(self, call: LeverCall) -> None:
-        linked = isinstance(call, Shape | Unshape) and call.member in self._clients
-        if call.member not in self.mesh.everyone and not linked:
+        is_client_link = isinstance(call, Shape | Unshape) and call.member in self._clients
+        if call.member not in self.mesh.everyone and not is_client_link:
             raise EnvironmentProblem(f"there is no member {call.member!r}")
         match self._misbehaviour.get(lever_name(call)):
             case "raises":
@@ -151,7 +158,7 @@ class SimulatedEnvironment:
         now = self._clock.monotonic_ns()
         clients = {
             name: MemberState(
-                up=True, paused=False, layers=self.mesh.links.layer_counts(name, now), counts=self._packet_counts(name, now)
+                up=True, paused=False, layers=self.mesh.links.active_layers(name, now), counts=self._packet_counts(name, now)
             )
             for name in self._clients
         }
@@ -166,7 +173,7 @@ class SimulatedEnvironment:
 
     def _member_state(self, member: SimulatedMember) -> MemberState:
         now = self._clock.monotonic_ns()
-        layers = self.mesh.links.layer_counts(member.name, now)
+        layers = self.mesh.links.active_layers(member.name, now)
         counts = self._packet_counts(member.name, now)
         membership: Membership = "" if member.name in self.mesh.services else "in" if member.listed else "out"
         if not member.up:

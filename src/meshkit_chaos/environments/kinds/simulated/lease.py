@@ -25,7 +25,7 @@ class SimulatedLease:
     def take(self, now: int) -> None:
         self.since = now
 
-    def give_back(self) -> None:
+    def release(self) -> None:
         """Release the leadership lease, as a graceful stop does, so that the next leader need not wait."""
         self.since = None
 

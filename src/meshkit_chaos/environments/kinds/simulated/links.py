@@ -47,7 +47,7 @@ class SimulatedLinks:
         since = existing.since if existing is not None and existing.call == call and existing.is_active(now) else now
         self.layers[call.member, call.layer] = _Layer(call, since, now + call.lasting.ns)
 
-    def layer_counts(self, member: str, now: int) -> tuple[str, ...]:
+    def active_layers(self, member: str, now: int) -> tuple[str, ...]:
         """Return the ids of the simulated network faults that are active on a member's outgoing traffic."""
         return tuple(sorted(name for (sender, name), layer in self.layers.items() if sender == member and layer.is_active(now)))
 
@@ -78,7 +78,7 @@ class SimulatedLinks:
             name: _expected_counts(
                 layer.call.policy, (now - layer.since) // _PACKET_EVERY_NS * sum(map(is_up, layer.call.towards))
             )
-            for name in self.layer_counts(member, now)
+            for name in self.active_layers(member, now)
             for layer in (self.layers[member, name],)
         }
 

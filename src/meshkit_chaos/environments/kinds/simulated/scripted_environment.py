@@ -63,10 +63,10 @@ class ScriptedEnvironment(SimulatedEnvironment):
         self._wall_ns = clock.wall_ns
         self._roles = tuple(description.roles)
         self._probes = tuple(probes)
-        self._marks: dict[TimeOrigin, int] = {}
-        self._held: dict[str, tuple[str, ...]] = {}
-        self._undoing = False
-        self._died: set[int] = set()
+        self._origin_times: dict[TimeOrigin, int] = {}
+        self._fault_targets: dict[str, tuple[str, ...]] = {}
+        self._reverting = False
+        self._applied_deaths: set[int] = set()
         self._counters: dict[tuple[str, int, Labels], tuple[int, float]] = {}
         self._frozen: dict[tuple[int, str, int], Rows] = {}
 
@@ -76,18 +76,18 @@ class ScriptedEnvironment(SimulatedEnvironment):
             case ev.FingerprintTaken(when="before"):  # after the first election, use the world's election time
                 self.mesh.election_ns = self._election_time.ns if self._world.elects else _NEVER.ns
             case ev.PhaseEntered(phase="hold"):  # without a fault, windows count from the hold phase
-                self._marks.setdefault("fault", entry.t)
+                self._origin_times.setdefault("fault", entry.t)
             case ev.FaultIntended() as intent:
-                if "fault" not in self._marks:
-                    self._marks["fault"] = entry.t
+                if "fault" not in self._origin_times:
+                    self._origin_times["fault"] = entry.t
                     self._extend_windows_by_lease(entry.t)
-                self._held[intent.node] = intent.members
-                self._undoing = False
+                self._fault_targets[intent.node] = intent.members
+                self._reverting = False
             case ev.RevertIntended():
-                self._undoing = True
+                self._reverting = True
             case ev.RevertDone(node=node):
-                self._marks["revert"] = entry.t
-                self._held.pop(node, None)
+                self._origin_times["revert"] = entry.t
+                self._fault_targets.pop(node, None)
             case _:
                 pass
 
@@ -97,9 +97,9 @@ class ScriptedEnvironment(SimulatedEnvironment):
         Only outages that the script declares as dependent on the lease are changed.
         """
         self.mesh.advance(injected_at)
-        left = self.mesh.lease.expires_at() - injected_at if self.mesh.lease is not None else 0
+        remaining_ns = self.mesh.lease.expires_at() - injected_at if self.mesh.lease is not None else 0
         windows = (
-            structs.replace(window, lasting=window.lasting + Duration(left))
+            structs.replace(window, lasting=window.lasting + Duration(remaining_ns))
             if window.leased and window.lasting is not None
             else window
             for window in self._world.out_of_order
@@ -116,12 +116,12 @@ class ScriptedEnvironment(SimulatedEnvironment):
         )
 
     async def deploy(self) -> tuple[ev.MemberUp, ...]:
-        self._marks["start"] = self._now_ns()
+        self._origin_times["start"] = self._now_ns()
         return await super().deploy()
 
     async def pull(self, call: LeverCall) -> None:
         self._advance()
-        match self._world.rollback if self._undoing else self._world.fault:
+        match self._world.rollback if self._reverting else self._world.fault:
             case "fails":
                 raise EnvironmentProblem(f"the action {lever_name(call)} failed, as the test's `world` specifies")
             case "hangs":
@@ -194,7 +194,11 @@ class ScriptedEnvironment(SimulatedEnvironment):
         if probe is not None and self._in_window(self._world.probes_fail, now, probe):
             return CheckResult(False, "as the test's `world` specifies")
         await asyncio.sleep(min(_RESPONSE_TIME_S, timeout.seconds / 2))
-        series = {label(one.labels, "__name__"): one for one in self._world.series if probe is not None and one.probe == probe}
+        series = {
+            label(scripted.labels, "__name__"): scripted
+            for scripted in self._world.series
+            if probe is not None and scripted.probe == probe
+        }
         number = self._scripted_value(series[PROBE_VALUE], member, now) if PROBE_VALUE in series else None
         value = number if isinstance(number, float) else None
         if success := series.get(PROBE_SERIES[0]):
@@ -218,11 +222,13 @@ class ScriptedEnvironment(SimulatedEnvironment):
         count = value if isinstance(value, float) else 0.0
         if series.exporter == "each":
             return count > 0
-        second = self._world.probes.get(series.probe or "") == "leader" and self._in_window(self._world.two_leaders, now, "")
-        answering = [other for other in self.mesh.members if self._is_responsive(other, now)]
+        extra_leader = self._world.probes.get(series.probe or "") == "leader" and self._in_window(
+            self._world.two_leaders, now, ""
+        )
+        responsive = [other for other in self.mesh.members if self._is_responsive(other, now)]
         leading = self._current_leaders(now)
-        answering.sort(key=lambda other: other not in leading)
-        return name in answering[: int(count) + second]
+        responsive.sort(key=lambda other: other not in leading)
+        return name in responsive[: int(count) + extra_leader]
 
     def scrape_targets(self) -> dict[str, str]:
         metrics = self._description.metrics
@@ -245,9 +251,9 @@ class ScriptedEnvironment(SimulatedEnvironment):
         """Advance the simulation, killing the members whose scripted crash is due, and return the current simulated time."""
         now = self._now_ns()
         for number, death in enumerate(self._world.deaths):
-            since = self._marks.get(death.mark)
-            if number not in self._died and since is not None and now >= since + death.at.ns:
-                self._died.add(number)
+            since = self._origin_times.get(death.mark)
+            if number not in self._applied_deaths and since is not None and now >= since + death.at.ns:
+                self._applied_deaths.add(number)
                 if (member := death.member or self._pick_bystander()) is not None:
                     self.mesh.change(Kill(member), now)
         self.mesh.advance(now)
@@ -260,7 +266,7 @@ class ScriptedEnvironment(SimulatedEnvironment):
 
     def _pick_bystander(self) -> str | None:
         """Return an available member that no fault targets, preferably not the leader, or None."""
-        targeted = {member for members in self._held.values() for member in members}
+        targeted = {member for members in self._fault_targets.values() for member in members}
         candidates = [name for name, member in self.mesh.members.items() if member.available and name not in targeted]
         return next((name for name in reversed(candidates) if name != self.mesh.leader), candidates[-1] if candidates else None)
 
@@ -270,7 +276,7 @@ class ScriptedEnvironment(SimulatedEnvironment):
         ``name`` is a member, probe or metric. A period that names none applies to all.
         """
         return bool(windows) and any(
-            window.contains(now, self._marks) for window in windows if not window.names or name in window.names
+            window.contains(now, self._origin_times) for window in windows if not window.names or name in window.names
         )
 
     def _is_healthy(self, now: int) -> bool:
@@ -311,7 +317,7 @@ class ScriptedEnvironment(SimulatedEnvironment):
 
         ``rows`` is changed in place. ``key`` identifies the period, the member and its process.
         """
-        if not window.contains(now, self._marks):
+        if not window.contains(now, self._origin_times):
             self._frozen[key] = dict(rows)
             return
         kept = self._frozen.setdefault(key, dict(rows))
@@ -347,7 +353,7 @@ class ScriptedEnvironment(SimulatedEnvironment):
 
     def _has_window_ended(self, window: WorldWindow, now: int) -> bool:
         """Return whether a scripted period, such as an outage, is over at the simulated time ``now``."""
-        since = self._marks.get(window.mark)
+        since = self._origin_times.get(window.mark)
         return since is not None and window.lasting is not None and now >= since + window.begin.ns + window.lasting.ns
 
     def _exported_value(self, series: WorldSeries, name: str, now: int) -> WorldValue:
@@ -364,14 +370,14 @@ class ScriptedEnvironment(SimulatedEnvironment):
             case LeaderGauge(leader=leader, others=others):
                 return leader if self._claims_leadership(name, now) else others
             case SteppedGauge() as steps:
-                return _step_value(steps, now, self._marks.get("fault"))
+                return _step_value(steps, now, self._origin_times.get("fault"))
             case SimulatedCounter() as rates:
                 return self._advance_counter(series.labels, rates, name, now)
 
     def _exporter(self, now: int) -> str | None:
         """Return the member that exports cluster-wide series: the first one that responds to scrapes."""
-        answering = (name for name in self.mesh.members if self._is_responsive(name, now))
-        return next((name for name in answering if not self._in_window(self._world.scrapes_fail, now, name)), None)
+        responsive = (name for name in self.mesh.members if self._is_responsive(name, now))
+        return next((name for name in responsive if not self._in_window(self._world.scrapes_fail, now, name)), None)
 
     def _advance_counter(self, labels: Labels, rates: SimulatedCounter, name: str, now: int) -> float:
         """Advance a member's simulated counter to ``now`` and return it. A restarted member counts from zero."""

@@ -29,11 +29,11 @@ def render_issue_text(blocks: Sequence[TextBlock]) -> tuple[str, tuple[str, ...]
     kept, dropped = fit_blocks(
         blocks, size=lambda block: utf16_length(_render_block(block)) + _SEPARATOR_LENGTH, budget=MAX_CHARS
     )
-    text, before = "", ""
+    text, previous_kind = "", ""
     for block in kept:
-        together = block.kind == before and block.kind in {"bullet", "line"}
-        text += ("" if not before else "\n" if together else "\n\n") + _render_block(block)
-        before = block.kind
+        together = block.kind == previous_kind and block.kind in {"bullet", "line"}
+        text += ("" if not previous_kind else "\n" if together else "\n\n") + _render_block(block)
+        previous_kind = block.kind
     return f"{text}\n", dropped
 
 

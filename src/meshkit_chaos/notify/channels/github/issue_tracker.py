@@ -109,7 +109,7 @@ class GitHubTracker:
         """Fetch an issue by number. Return None if it was deleted or moved to another repository."""
         if not reference.isdecimal():
             return None
-        issue = self._get_json(f"{self._issues_url}/{reference}", gone={404, 410, 301})
+        issue = self._get_json(f"{self._issues_url}/{reference}", missing_statuses={404, 410, 301})
         return None if issue is None else _parse_issue(issue)
 
     def find_tickets(self, key: str) -> Sequence[TrackerTicket]:
@@ -122,7 +122,7 @@ class GitHubTracker:
         if labelled:
             return [_parse_issue(one, key) for one in labelled]
         newest = ((one, _parse_issue(one, key)) for one in self._list_issues({"direction": "desc"}, pages=_MAX_PAGES))
-        return [shown for one, shown in newest if shown.marked and self._is_trusted(one)]
+        return [ticket for one, ticket in newest if ticket.marked and self._is_trusted(one)]
 
     def comments(self, reference: str, *, since: int) -> Iterator[str]:
         """Yield the text of an issue's comments from trusted authors, starting at ``since`` (wall-clock ns)."""
@@ -144,7 +144,7 @@ class GitHubTracker:
 
     def _fetch_own_login(self) -> object:
         """Return the login of the token's account, or "" for an app's token, which has no account."""
-        user = self._get_json(f"{self.settings.api.rstrip('/')}/user", gone={403, 404})
+        user = self._get_json(f"{self.settings.api.rstrip('/')}/user", missing_statuses={403, 404})
         if user is None:
             return ""
         if not isinstance(user, dict) or not isinstance(user.get("login"), str):
@@ -227,8 +227,8 @@ class GitHubTracker:
     def _build_issue_body(self, draft: TicketDraft) -> tuple[dict[str, Any], tuple[str, ...]]:
         """Return the JSON body of the request that creates an issue, and the text parts that were omitted to fit."""
         text, dropped = render_issue_text(draft.blocks)
-        own = (ticket_label(draft.key), *self.settings.labels, *draft.labels)
-        labels = list(dict.fromkeys(found for label in own if (found := _sanitise_label(label))))[:_MAX_LABELS]
+        wanted = (ticket_label(draft.key), *self.settings.labels, *draft.labels)
+        labels = list(dict.fromkeys(found for label in wanted if (found := _sanitise_label(label))))[:_MAX_LABELS]
         body: dict[str, Any] = {"title": draft.title, "body": text, "labels": labels}
         return {**body, "assignees": [draft.assignee]} if draft.assignee else body, dropped
 
@@ -249,18 +249,20 @@ class GitHubTracker:
                 return
 
     def _get_json(
-        self, url: str, *, query: Mapping[str, str] | None = None, gone: frozenset[int] | set[int] = frozenset()
+        self, url: str, *, query: Mapping[str, str] | None = None, missing_statuses: frozenset[int] | set[int] = frozenset()
     ) -> Any:
         """GET a JSON document from GitHub, using the ETag cache. Return None if the status is in ``missing_statuses``."""
         cache_key = f"{url}?{sorted((query or {}).items())}"
         etag, cached = self._cache.get(cache_key, ("", None))
         headers = {"If-None-Match": etag} if etag else {}
-        response = self.exchange.request("GET", url, query=query, headers=headers, allowed={*gone, *({304} if etag else ())})
+        response = self.exchange.request(
+            "GET", url, query=query, headers=headers, allowed={*missing_statuses, *({304} if etag else ())}
+        )
         if not isinstance(response, Reply):
             raise TrackerError(_add_hint(response))
         if response.status == 304:
             return cached
-        if response.status in gone:
+        if response.status in missing_statuses:
             return None
         document = response.parse_json()
         if response.status != 200 or document is None:
@@ -346,7 +348,7 @@ def _read_issue_fields(issue: dict[str, Any], key: str) -> TrackerTicket:
         refused=state == "closed" and reason == "not_planned",
         duplicate=state == "closed" and reason == "duplicate",
         marked=has_ticket_marker(body, key) if key else True,
-        said=body,
+        description=body,
         author=str((issue.get("user") or {}).get("login") or ""),
     )
 

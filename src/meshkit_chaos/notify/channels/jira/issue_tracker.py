@@ -241,13 +241,13 @@ class JiraTracker:
     def _build_issue_body(self, draft: TicketDraft) -> tuple[dict[str, Any], tuple[str, ...]]:
         """Return the JSON body of the request that creates a work item, and the text parts that were omitted to fit."""
         description, dropped = atlassian_document.build_document(draft.blocks)
-        own = (ticket_label(draft.key), *self.settings.labels, *draft.labels)
+        wanted = (ticket_label(draft.key), *self.settings.labels, *draft.labels)
         fields: dict[str, Any] = {
             "project": {"key": self.settings.project},
             "issuetype": {"name": self.settings.issue_type},
             "summary": draft.title,
             "description": description,
-            "labels": list(dict.fromkeys(found for label in own if (found := _sanitise_label(label)))),
+            "labels": list(dict.fromkeys(found for label in wanted if (found := _sanitise_label(label)))),
         }
         if draft.assignee:
             fields["assignee"] = {"id": draft.assignee}
@@ -298,7 +298,7 @@ class JiraTracker:
             refused=not is_open and bool(names & WONT_FIX_NAMES),
             duplicate=not is_open and DUPLICATE_NAME in names,
             marked=not key or stored_key == key,
-            said=text,
+            description=text,
             author=str((fields.get("creator") or {}).get("accountId") or ""),
         )
 

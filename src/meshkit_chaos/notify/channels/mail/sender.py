@@ -113,8 +113,8 @@ def open_mail(settings: Email, context: SenderContext) -> MailSender:
         tokens=tokens,
     )
     to = tuple(_require_address(one) for one in settings.to)
-    copies = {name_key(owner.name): _require_address(owner.email) for owner in context.owners if owner.email}
-    return MailSender(settings, exchange=exchange, sender=sender, to=to, owner_addresses=copies, clock=context.clock)
+    owner_addresses = {name_key(owner.name): _require_address(owner.email) for owner in context.owners if owner.email}
+    return MailSender(settings, exchange=exchange, sender=sender, to=to, owner_addresses=owner_addresses, clock=context.clock)
 
 
 def _require_address(text: str) -> Address:

@@ -259,14 +259,14 @@ class SlackSender:
         """Do nothing, because the sender keeps no connection open."""
 
 
-def _build_receipt(did: str, message: dict[str, Any], channel: str) -> Receipt:
+def _build_receipt(operation: str, message: dict[str, Any], channel: str) -> Receipt:
     """Build the delivery receipt for a Slack message. ``operation`` is ``sent`` or ``edited``.
 
     ``channel`` is the channel as configured, which may differ from the id that Slack returns.
     """
     ts = str(message.get("ts", ""))
     return Receipt(
-        did=did, reference=ts, details={"channel": str(message.get("channel") or channel), "asked": channel, "ts": ts}
+        did=operation, reference=ts, details={"channel": str(message.get("channel") or channel), "asked": channel, "ts": ts}
     )
 
 

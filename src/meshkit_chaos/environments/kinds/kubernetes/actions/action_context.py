@@ -42,7 +42,7 @@ class ActionContext:
     def namespace(self) -> str:
         return self.mesh.namespace
 
-    def metadata(self, prefix: str, member: str, **notes: str) -> KubeObject:
+    def metadata(self, prefix: str, member: str, **annotations: str) -> KubeObject:
         """Return the Kubernetes metadata for a new object that injects a fault into a member.
 
         It has a random name that starts with ``prefix``, labels, annotations, and the run's Lease as its owner. The name is
@@ -52,16 +52,16 @@ class ActionContext:
         return {
             "name": f"{prefix}-{secrets.token_hex(4)}",
             "labels": {LABEL_PREFIX + key: value for key, value in labels.items()},
-            "annotations": {LABEL_PREFIX + key: value for key, value in notes.items()},
+            "annotations": {LABEL_PREFIX + key: value for key, value in annotations.items()},
             "ownerReferences": [self.lease.owner_reference],
         }
 
-    def helper_metadata(self, prefix: str, member: str, **notes: str) -> KubeObject:
+    def helper_metadata(self, prefix: str, member: str, **annotations: str) -> KubeObject:
         """Return the Kubernetes metadata for a new helper pod, which pauses or measures a member.
 
         A helper in another namespace has no owner, because the cluster would treat that owner as gone.
         """
-        metadata = self.metadata(prefix, member, **notes)
+        metadata = self.metadata(prefix, member, **annotations)
         if self.mesh.helper_namespace != self.namespace:
             del metadata["ownerReferences"]
         return metadata

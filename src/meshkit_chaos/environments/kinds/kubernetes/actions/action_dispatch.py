@@ -40,7 +40,7 @@ class PodLevers:
 
     def __init__(self, scope: ActionContext) -> None:
         self._scope = scope
-        self._ending, self._pausing = PodStopper(scope), PodPauser(scope)
+        self._stopper, self._pauser = PodStopper(scope), PodPauser(scope)
         self._links, self._limits = PodLinks(scope), PodLimits(scope)
 
     async def pull(self, call: LeverCall, *, max_duration: Duration, restarts: bool) -> None:
@@ -51,15 +51,15 @@ class PodLevers:
         """
         match call:
             case Kill():
-                await self._ending.crash(call.member, max_duration=None if restarts else max_duration)
+                await self._stopper.crash(call.member, max_duration=None if restarts else max_duration)
             case Stop():
-                await self._ending.stop(call.member, max_duration=None if restarts else max_duration)
+                await self._stopper.stop(call.member, max_duration=None if restarts else max_duration)
             case Start():
-                await self._ending.release(call.member)
+                await self._stopper.release(call.member)
             case Pause():
-                await self._pausing.pause(call.member, max_duration=max_duration)
+                await self._pauser.pause(call.member, max_duration=max_duration)
             case Resume():
-                await self._pausing.resume(call.member)
+                await self._pauser.resume(call.member)
             case Shape():
                 await self._links.shape(call, max_duration=min(max_duration, call.lasting))
             case Unshape():
@@ -75,7 +75,7 @@ class PodLevers:
         """Return each member's state, including pauses, network faults and resource limits."""
         pods = await self._scope.pods.fetch_pods()
         paused, layers, limits = await asyncio.gather(
-            self._pausing.find_paused_members(pods), self._links.layers(pods), self._limits.read_limits(pods)
+            self._pauser.find_paused_members(pods), self._links.layers(pods), self._limits.read_limits(pods)
         )
         return {
             member: structs.replace(
@@ -96,6 +96,6 @@ class PodLevers:
         Only the holder of the namespace's Lease, which locks it for one run, may call this.
         """
         try:
-            await gather_all((self._pausing.resume(), self._ending.release(), self._limits.lift()))
+            await gather_all((self._pauser.resume(), self._stopper.release(), self._limits.lift()))
         finally:
             await self._links.unshape()  # last: Chaos Mesh enters a pod's network through a running container

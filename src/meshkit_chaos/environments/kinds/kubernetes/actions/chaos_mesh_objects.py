@@ -36,7 +36,7 @@ def format_whole_seconds(duration: Duration) -> str:
 
 def has_condition(fault: KubeObject | None, name: str) -> bool:
     """Return whether the named status condition of a chaos object is true."""
-    return any(one["type"] == name and one["status"] == "True" for one in dig(fault, "status.conditions", ()))
+    return any(condition["type"] == name and condition["status"] == "True" for condition in dig(fault, "status.conditions", ()))
 
 
 def is_injected(fault: KubeObject | None) -> bool:

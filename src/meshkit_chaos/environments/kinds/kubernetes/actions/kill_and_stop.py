@@ -139,4 +139,11 @@ def find_exit_code(current: MemberPod | None, *, earlier: MemberPod) -> int | No
     terminations = (
         [dig(current.status, f"{when}.terminated", {}) for when in ("state", "lastState")] if current is not None else []
     )
-    return next((int(end["exitCode"]) for end in terminations if end.get("containerID") == earlier.status["containerID"]), None)
+    return next(
+        (
+            int(termination["exitCode"])
+            for termination in terminations
+            if termination.get("containerID") == earlier.status["containerID"]
+        ),
+        None,
+    )

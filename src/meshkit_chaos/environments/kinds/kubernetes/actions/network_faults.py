@@ -86,8 +86,8 @@ class PodLinks:
             "target": build_pod_selector(scope.namespace, receivers),
             "duration": format_whole_seconds(max_duration),
         }
-        notes = {"pod": pods[call.member].uid, "layer": call.layer, "towards": ",".join(call.towards)}
-        await self._chaos.inject(scope.metadata("link", call.member, **notes), spec)
+        annotations = {"pod": pods[call.member].uid, "layer": call.layer, "towards": ",".join(call.towards)}
+        await self._chaos.inject(scope.metadata("link", call.member, **annotations), spec)
 
     async def unshape(self, member: str = "", layer: str = "") -> None:
         """Remove the network fault with the id ``layer`` from a member's pod.
@@ -115,14 +115,14 @@ def find_active_layers(
     """
     uid = pods[member].uid if member in pods else ""
     network = next(
-        (one for one in applied if any(owner["uid"] == uid for owner in dig(one, "metadata.ownerReferences", ()))), {}
+        (entry for entry in applied if any(owner["uid"] == uid for owner in dig(entry, "metadata.ownerReferences", ()))), {}
     )
     sources = {rule["source"] for rule in (*dig(network, "spec.iptables", ()), *dig(network, "spec.tcs", ()))}
     layers = set()
-    for fault in (one for one in faults if read_metadata(one, "member") == member):
+    for fault in (entry for entry in faults if read_metadata(entry, "member") == member):
         source = _rule_source(fault)
-        sets = [one for one in dig(network, "spec.ipsets", ()) if one["source"] == source]
-        covered = {cidr.partition("/")[0] for one in sets for cidr in dig(one, "cidrs", ())}
+        sets = [entry for entry in dig(network, "spec.ipsets", ()) if entry["source"] == source]
+        covered = {cidr.partition("/")[0] for entry in sets for cidr in dig(entry, "cidrs", ())}
         receivers = {pods[name].address for name in read_metadata(fault, "towards").split(",") if name in pods} - {""}
         failed = dig(network, "status.failedMessage") and pods[member].running  # rules cannot be renewed in a stopped pod
         is_active = source in sources and receivers <= covered and not failed

@@ -48,7 +48,7 @@ def build_pause_pod(metadata: KubeObject, *, image: str, node: str, container_id
 
 
 def build_node_pod(
-    metadata: KubeObject, container: KubeObject, *, node: str, user: int, capability: str = "", **more: object
+    metadata: KubeObject, container: KubeObject, *, node: str, user: int, capability: str = "", **spec_fields: object
 ) -> KubeObject:
     """Return the manifest of a small helper pod on the given node, with at most one Linux capability.
 
@@ -69,7 +69,7 @@ def build_node_pod(
         "automountServiceAccountToken": False,
         "tolerations": [{"operator": "Exists"}],
         "containers": [container | confined],
-        **more,
+        **spec_fields,
     }
     no_sidecar = {"sidecar.istio.io/inject": "false", "linkerd.io/inject": "disabled"}
     return PODS.new({**metadata, "annotations": {**metadata.get("annotations", {}), **no_sidecar}}, spec=spec)
@@ -129,7 +129,9 @@ class PodPauser:
 
     async def find_paused_members(self, pods: Mapping[str, MemberPod]) -> frozenset[str]:
         helpers = await self._list_helpers() if self._helper is not None else []
-        frozen = {read_metadata(one, "container") for one in helpers if _left_frozen(one) or await self._is_freezing(one)}
+        frozen = {
+            read_metadata(helper, "container") for helper in helpers if _left_frozen(helper) or await self._is_freezing(helper)
+        }
         return frozenset(member for member, pod in pods.items() if pod.running and pod.container_id in frozen)
 
     async def _is_freezing(self, helper: KubeObject) -> bool:

@@ -42,7 +42,7 @@ def parse_quantity(quantity: str) -> Decimal:
     return Decimal(found[1]) * _FACTORS[found[2] or ""]
 
 
-class _ResizeNote(Struct, frozen=True, kw_only=True):
+class _ResizeRecord(Struct, frozen=True, kw_only=True):
     """The undo record of a pod whose CPU or memory limit was lowered by faults.
 
     ``before`` holds the original resources. ``layers`` maps each fault's id to its resource and limit.
@@ -102,8 +102,8 @@ class PodLimits:
             if reason := explain_cannot_limit(pod.spec, resource):
                 raise EnvironmentProblem(reason)
             before = {side: pod.spec["resources"][side] for side in ("requests", "limits")}
-            untouched = _ResizeNote(member=member, pod=pod.name, uid=pod.uid, container=pod.container, before=before)
-            known = next((one for one in await self._read_notes() if one.uid == pod.uid), untouched)
+            untouched = _ResizeRecord(member=member, pod=pod.name, uid=pod.uid, container=pod.container, before=before)
+            known = next((record for record in await self._read_undo_records() if record.uid == pod.uid), untouched)
             meter = await self._meters.start(member, pod)
             limit = round(await self._compute_limit(pod, condition, meter) / _STEP[resource]) * _STEP[resource]
             if limit >= parse_quantity(original := known.before["limits"][resource]):
@@ -111,7 +111,7 @@ class PodLimits:
                     f"{member} already has a {resource} limit of {original}, so a limit of {limit:f} would have no effect"
                 )
             resized = structs.replace(known, layers={**known.layers, layer: (resource, limit)})
-            await self._write_note(resized)
+            await self._write_undo_record(resized)
             await self._resize(resized)
             self._reset_counters(member, pod.uid, resource)
 
@@ -122,13 +122,13 @@ class PodLimits:
         """
         async with self._locks[member]:
             still_limited = False
-            for known in await self._read_notes():
+            for known in await self._read_undo_records():
                 if member in {"", known.member}:
                     remaining = structs.replace(
-                        known, layers={name: one for name, one in known.layers.items() if layer not in {"", name}}
+                        known, layers={name: limit for name, limit in known.layers.items() if layer not in {"", name}}
                     )
                     await self._resize(remaining)
-                    await self._write_note(remaining)
+                    await self._write_undo_record(remaining)
                     if remaining.layers and layer in known.layers:
                         self._reset_counters(known.member, known.uid, known.layers[layer][0])
                     still_limited |= bool(remaining.layers)
@@ -152,11 +152,11 @@ class PodLimits:
 
         A pod that was replaced is left out, because it has its template's limits again.
         """
-        notes = {one.uid: one for one in await self._read_notes()}
+        records = {record.uid: record for record in await self._read_undo_records()}
         return {
-            member: {layer: self._read_limit(member, pod, resource) for layer, (resource, _) in notes[pod.uid].layers.items()}
+            member: {layer: self._read_limit(member, pod, resource) for layer, (resource, _) in records[pod.uid].layers.items()}
             for member, pod in pods.items()
-            if pod.uid in notes
+            if pod.uid in records
         }
 
     def _read_limit(self, member: str, pod: MemberPod, resource: str) -> Reading:
@@ -203,24 +203,26 @@ class PodLimits:
             f"metrics-server has not measured pod {pod.name} yet; make the steady state a minute long", hint=meter.problem
         )
 
-    async def _read_notes(self) -> list[_ResizeNote]:
+    async def _read_undo_records(self) -> list[_ResizeRecord]:
         """Return the undo records of all resized pods, which are stored on the run's Kubernetes Lease."""
         notes = await self._scope.lease.notes()
         try:
-            return [msgspec.json.decode(text, type=_ResizeNote) for key, text in notes.items() if key.startswith(_NOTE_PREFIX)]
+            return [
+                msgspec.json.decode(text, type=_ResizeRecord) for key, text in notes.items() if key.startswith(_NOTE_PREFIX)
+            ]
         except msgspec.MsgspecError as error:
             hint = "restore the limits of the pods by hand, then delete the Lease"
             raise EnvironmentProblem(
                 f"the original limits that are stored in the Lease cannot be read: {error}", hint=hint
             ) from None
 
-    async def _write_note(self, resized: _ResizeNote) -> None:
+    async def _write_undo_record(self, resized: _ResizeRecord) -> None:
         """Store a resized pod's undo record on the run's Kubernetes Lease, or remove it if no limit is left."""
         await self._scope.lease.renew(
             {_NOTE_PREFIX + resized.uid: msgspec.json.encode(resized).decode() if resized.layers else ""}
         )
 
-    async def _resize(self, resized: _ResizeNote) -> None:
+    async def _resize(self, resized: _ResizeRecord) -> None:
         """Resize a pod to the strictest CPU and memory limits of its active faults, or back to its original limits.
 
         Waits until the kubelet has applied the change.
@@ -239,7 +241,9 @@ class PodLimits:
             """Return whether the pod reports the requested limits, or is no longer running."""
             if obj is None or not (pod := MemberPod(obj, resized.container)).running or pod.uid != resized.uid:
                 return True
-            messages[:] = [one.get("message", "") for one in dig(obj, "status.conditions", ()) if "Resize" in one["type"]]
+            messages[:] = [
+                condition.get("message", "") for condition in dig(obj, "status.conditions", ()) if "Resize" in condition["type"]
+            ]
             return all(
                 _current_limit(pod, name) == parse_quantity(limit)
                 for name, limit in resources["limits"].items()

@@ -95,7 +95,7 @@ async def _run_exec_plugin(plugin: ExecPlugin, cluster: ClusterEntry) -> _ExecCr
         authority = base64.b64encode(_read_ca_certificate(cluster)).decode()
         cluster_info = msgspec.structs.replace(cluster, certificate_authority="", certificate_authority_data=authority)
         spec["cluster"] = msgspec.to_builtins(cluster_info)
-    variables = {one.name: one.value for one in plugin.env}
+    variables = {variable.name: variable.value for variable in plugin.env}
     variables["KUBERNETES_EXEC_INFO"] = json.dumps({"apiVersion": plugin.api_version, "kind": "ExecCredential", "spec": spec})
     output = await capture_output(
         (plugin.command, *plugin.args), what=label, env=os.environ | variables, install_hint=plugin.install_hint

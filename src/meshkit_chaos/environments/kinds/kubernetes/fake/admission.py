@@ -162,7 +162,7 @@ def is_allowed(objects: ObjectStore, user: str, right: AccessRight) -> bool:
     roles = [
         objects.find(binding["roleRef"]["kind"], dig(binding, "metadata.namespace", ""), binding["roleRef"]["name"])
         for binding in bindings
-        if any(user == f"system:serviceaccount:{one.get('namespace')}:{one['name']}" for one in binding["subjects"])
+        if any(user == f"system:serviceaccount:{subject.get('namespace')}:{subject['name']}" for subject in binding["subjects"])
     ]
     required = {"apiGroups": right.group, "resources": right.resource, "verbs": right.verb, "resourceNames": right.name}
     rules = [rule for role in roles for rule in dig(role, "rules", ())]

@@ -117,7 +117,9 @@ class FakeApiServer:
             resources.POD_CHAOS.version: self._behaviour.chaos_mesh != "absent",
             resources.POD_METRICS.version: self._behaviour.metrics_server,
         }
-        served = {one.plural: one for one in _RESOURCES if one.version == version and installed.get(version, True)}
+        served = {
+            resource.plural: resource for resource in _RESOURCES if resource.version == version and installed.get(version, True)
+        }
         return served | ({"pods/resize": resources.PODS} if version == "v1" and self._behaviour.resizes else {})
 
     async def _create(self, exchange: ApiExchange, namespace: str, user: str) -> KubeObject:

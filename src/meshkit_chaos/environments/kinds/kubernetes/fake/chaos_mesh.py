@@ -104,8 +104,10 @@ class FakeChaosMesh:
         source = f"{fault['metadata']['namespace']}/{name_of(fault)}"
         towards = tuple(map(node.member_of, receivers))
         await node.backing.pull(Shape(member=member, towards=towards, policy=policy, layer=source, lasting=FOREVER))
-        ends = [(pod, receivers), *((one, [pod]) for one in receivers if policy.cut)]
-        networks = [self._add_rule(one, peers, source=source, table="iptables" if policy.cut else "tcs") for one, peers in ends]
+        ends = [(pod, receivers), *((end_pod, [pod]) for end_pod in receivers if policy.cut)]
+        networks = [
+            self._add_rule(end_pod, peers, source=source, table="iptables" if policy.cut else "tcs") for end_pod, peers in ends
+        ]
         self._set_status(fault, Selected=True, AllInjected=True)
         await objects.until(lambda: self._has_ended(fault) or not objects.exists(pod))
         await node.backing.pull(Unshape(member=member, layer=source))
@@ -119,7 +121,7 @@ class FakeChaosMesh:
         """Add a fault's rule and peer addresses to the pod's PodNetworkChaos object, and return that object."""
         network = self._objects.find(POD_NETWORKS.kind, pod["metadata"]["namespace"], name_of(pod))
         network = network or self._objects.create(POD_NETWORKS.new({"name": name_of(pod), **owned_by(pod)}, spec={}))
-        addresses = [f"{one['status']['podIP']}/32" for one in peers]
+        addresses = [f"{peer['status']['podIP']}/32" for peer in peers]
         network["spec"].setdefault("ipsets", []).append({"source": source, "cidrs": addresses})
         network["spec"].setdefault(table, []).append({"source": source})
         return self._objects.touch(network)

@@ -84,19 +84,21 @@ class FakeCluster:
         await self.objects.until(lambda: not self._count_unready_pods())
 
     def _count_unready_pods(self) -> int:
-        wanted = sum(dig(one, "spec.replicas", 1) for kind in ("StatefulSet", "Deployment") for one in self.objects.all(kind))
+        wanted = sum(
+            dig(workload, "spec.replicas", 1) for kind in ("StatefulSet", "Deployment") for workload in self.objects.all(kind)
+        )
         return max(0, int(wanted - sum(first_container_status(pod)["ready"] for pod in self.node.pods.values())))
 
     async def find_leftovers(self) -> list[str]:
         """Describe what runs have left behind, both as cluster objects and as faults on the members behind the pods."""
         leftovers = [
-            f"{one['kind']} {name_of(one)}"
-            for one in self.objects.all()
-            if one["kind"] in {"Lease", "PodChaos", "NetworkChaos"}
-            or (one["kind"] == "PodNetworkChaos" and one["spec"])
-            or dig(one, "spec.hostPID")
-            or is_meter_pod(one)
-            or name_of(one).startswith(NAMESPACE_PREFIX)
+            f"{obj['kind']} {name_of(obj)}"
+            for obj in self.objects.all()
+            if obj["kind"] in {"Lease", "PodChaos", "NetworkChaos"}
+            or (obj["kind"] == "PodNetworkChaos" and obj["spec"])
+            or dig(obj, "spec.hostPID")
+            or is_meter_pod(obj)
+            or name_of(obj).startswith(NAMESPACE_PREFIX)
         ]
         for member, state in (await self.node.backing.observe()).items():
             if state.paused or state.layers or state.conditions or (member in self.node.pods and not state.up):

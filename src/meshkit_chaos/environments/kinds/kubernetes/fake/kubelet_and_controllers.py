@@ -63,7 +63,7 @@ class FakeNode:
 
     def member_of(self, pod: KubeObject | None) -> str:
         """Return the name of the member (of the environment behind the fake cluster) that runs this pod, or ""."""
-        return next((member for member, one in self.pods.items() if one is pod), "")
+        return next((member for member, member_pod in self.pods.items() if member_pod is pod), "")
 
     async def crash(self, pod: KubeObject, reason: str = "Error") -> None:
         """Kill the member behind a pod, and mark the pod's container as terminated with exit code 137."""

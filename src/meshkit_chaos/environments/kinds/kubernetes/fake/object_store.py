@@ -49,7 +49,7 @@ class ObjectStore:
         return SystemClock().wall_ns() / 1e9 + self.behaviour.ahead_s
 
     def all(self, kind: str = "", namespace: str = "") -> list[KubeObject]:
-        return [one for key, one in sorted(self._objects.copy().items()) if kind in {"", key[0]} and namespace in {"", key[1]}]
+        return [obj for key, obj in sorted(self._objects.copy().items()) if kind in {"", key[0]} and namespace in {"", key[1]}]
 
     def find(self, kind: str, namespace: str, name: str) -> KubeObject | None:
         return self._objects.get((kind, namespace, name))

@@ -43,7 +43,7 @@ class FakeSubresources:
 
     def _backing_address(self, pod: KubeObject, port: int) -> tuple[str, int]:
         """Return the host and port of the local process that serves a pod's container port."""
-        names = {one["containerPort"]: one.get("name") for one in pod["spec"]["containers"][0].get("ports", ())}
+        names = {entry["containerPort"]: entry.get("name") for entry in pod["spec"]["containers"][0].get("ports", ())}
         if (spec := self._backing_process(pod)) is None or names.get(port) not in ports_of(spec):
             raise ConnectionRefusedError("connection refused")
         return spec.values["member.host"], ports_of(spec)[names[port]]
@@ -86,8 +86,8 @@ class FakeSubresources:
         """Delete the pod, unless that would violate the disruption budget."""
         check_schema(exchange.body)
         self._objects.check_preconditions(pod, dig(exchange.body, "deleteOptions.preconditions", {}))
-        others = [one for one in self._node.pods.values() if one is not pod and self._objects.is_live(one)]
-        if sum(first_container_status(one)["ready"] for one in others) < self._objects.behaviour.least_ready:
+        others = [other for other in self._node.pods.values() if other is not pod and self._objects.is_live(other)]
+        if sum(first_container_status(other)["ready"] for other in others) < self._objects.behaviour.least_ready:
             raise StatusFailure(429, "TooManyRequests", "Cannot evict pod as it would violate the pod's disruption budget.")
         if "dryRun" not in exchange.query:
             self._objects.delete(pod)

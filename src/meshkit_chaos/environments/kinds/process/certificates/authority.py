@@ -66,18 +66,18 @@ def issue_certificate(
     from cryptography.x509.oid import ExtendedKeyUsageOID  # noqa: PLC0415  # start-up time
 
     issuer, signer = x509.load_pem_x509_certificate(authority.cert.encode()), _load_private_key(authority.key)
-    own = _load_private_key(key) if key else _new_key(kind)
+    private_key = _load_private_key(key) if key else _new_key(kind)
     named = list(dict.fromkeys(names))
     uses = x509.ExtendedKeyUsage([ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.CLIENT_AUTH])
     builder = (
-        _certificate_builder(_common_name(named[0]), issuer.subject, own, valid)
+        _certificate_builder(_common_name(named[0]), issuer.subject, private_key, valid)
         .add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
         .add_extension(_key_usage(is_ca=False), critical=True)
         .add_extension(uses, critical=False)
         .add_extension(x509.SubjectAlternativeName([_alternative_name(name) for name in named]), critical=False)
         .add_extension(x509.AuthorityKeyIdentifier.from_issuer_public_key(signer.public_key()), critical=False)
     )
-    return _sign_certificate(builder, signer=signer, key=own)
+    return _sign_certificate(builder, signer=signer, key=private_key)
 
 
 def _new_key(kind: KeyKind) -> CertificateIssuerPrivateKeyTypes:

@@ -18,7 +18,7 @@ from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.environments.kinds.process.clocks.faketime_offset_file import ClockFile, ClockShift
 
 _STEP_NS: Final = 10**6
-_OFTEN_S, _SELDOM_S = 0.01, 0.2
+_MIN_INTERVAL_S, _MAX_INTERVAL_S = 0.01, 0.2
 
 
 def run_drift_loop(file: ClockFile) -> None:
@@ -41,7 +41,7 @@ def run_drift_loop(file: ClockFile) -> None:
 
 def step_interval_s(shift: ClockShift) -> float:
     """Return the seconds to sleep until a drifting clock has gained or lost one millisecond, within fixed bounds."""
-    return min(max(_STEP_NS / abs(shift.gains), _OFTEN_S), _SELDOM_S)
+    return min(max(_STEP_NS / abs(shift.gains), _MIN_INTERVAL_S), _MAX_INTERVAL_S)
 
 
 def main() -> None:

@@ -45,7 +45,9 @@ def has_read_offset(process: MarkedProcess, shift: ClockShift, now: int) -> bool
     regions = read_memory_mappings(process.pid)
     data = [region for region in regions if region.writable and region.path.endswith(libfaketime.LIBRARY_NAME)]
     data += [
-        region for region in regions if region.writable and not region.path and any(region.start == own.end for own in data)
+        region
+        for region in regions
+        if region.writable and not region.path and any(region.start == library_region.end for library_region in data)
     ]
     try:
         descriptor = os.open(f"/proc/{process.pid}/mem", os.O_RDONLY | os.O_CLOEXEC)

@@ -24,8 +24,8 @@ _INITIAL_PAGE: Final = b"\xff" * 4096
 
 def find_library() -> Path | None:
     """Return the path of ``libfaketime``, or None. A locally built copy is preferred to the distribution's."""
-    own = f"{platform.machine()}-linux-gnu*"
-    places = (f"local/lib/{own}", "local/lib", f"lib/{own}", "lib64", "lib")
+    architecture = f"{platform.machine()}-linux-gnu*"
+    places = (f"local/lib/{architecture}", "local/lib", f"lib/{architecture}", "lib64", "lib")
     return next((file for place in places for file in sorted(Path("/usr").glob(f"{place}/faketime/{LIBRARY_NAME}"))), None)
 
 

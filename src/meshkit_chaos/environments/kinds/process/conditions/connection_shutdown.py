@@ -21,9 +21,9 @@ _SOCKET: Final = "socket:"
 
 def disconnect_unavailable_reason() -> str:
     """Return why other processes' connections cannot be closed on this machine, or an empty string if they can."""
-    with socket.socket() as own:
+    with socket.socket() as test_socket:
         try:
-            os.close(_duplicate_descriptor(os.getpid(), own.fileno()))
+            os.close(_duplicate_descriptor(os.getpid(), test_socket.fileno()))
         except (OSError, AttributeError) as error:
             return f"the connections of other processes cannot be closed on this machine (pidfd_getfd: {error})"
     return ""

@@ -80,7 +80,7 @@ class CpuLimitHandler:
 
     def end(self, member: MemberContext) -> Sequence[str]:
         """Remove the member's CPU cgroups at teardown, and return a message for each that still exists."""
-        return [left for controller in ("cpu", "cpuacct") if (left := MemberCgroup(member, controller).remove())]
+        return [error for controller in ("cpu", "cpuacct") if (error := MemberCgroup(member, controller).remove())]
 
 
 def _read_quota(group: Path) -> int | None:

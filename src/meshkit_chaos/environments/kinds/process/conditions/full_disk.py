@@ -103,8 +103,8 @@ def _resize_filler(file: Path, left: int, member: MemberContext) -> None:
 
     This is done once per amount. Space that the member frees or uses afterwards is not compensated for.
     """
-    notes = member.notes
-    saved = [int(word) for word in read_words(notes / _FILL_RECORD)[1:]] if file.exists() else []
+    state_dir = member.notes
+    saved = [int(word) for word in read_words(state_dir / _FILL_RECORD)[1:]] if file.exists() else []
     if saved == [left]:
         return
     save_log_offset(member)
@@ -112,7 +112,7 @@ def _resize_filler(file: Path, left: int, member: MemberContext) -> None:
         os.truncate(file, max(0, file.stat().st_size - (left - saved[0])))
     else:
         _grow_filler(file, left)
-    (notes / _FILL_RECORD).write_text(f"{_free_bytes(file.parent)} {left}", encoding="ascii")
+    (state_dir / _FILL_RECORD).write_text(f"{_free_bytes(file.parent)} {left}", encoding="ascii")
 
 
 def _grow_filler(file: Path, left: int) -> None:

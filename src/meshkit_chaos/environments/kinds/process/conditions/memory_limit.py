@@ -89,8 +89,8 @@ class MemoryLimitHandler:
 
     def end(self, member: MemberContext) -> Sequence[str]:
         """Remove the member's memory cgroup at teardown, and return a message if it still exists."""
-        left = MemberCgroup(member, "memory").remove()
-        return [left] if left else []
+        error = MemberCgroup(member, "memory").remove()
+        return [error] if error else []
 
     def _used_bytes(self, member: MemberContext) -> int:
         """Return the anonymous resident memory of all the member's processes, in bytes."""

@@ -94,8 +94,8 @@ class SlowDiskHandler:
 
     def end(self, member: MemberContext) -> Sequence[str]:
         """Remove the member's I/O cgroup at teardown, and return a message if it still exists."""
-        left = self._io_cgroup(member).remove()
-        return [left] if left else []
+        error = self._io_cgroup(member).remove()
+        return [error] if error else []
 
     def _io_cgroup(self, member: MemberContext) -> MemberCgroup:
         return MemberCgroup(member, "blkio" if self._tree.is_v1("blkio") else "io")
@@ -146,8 +146,8 @@ def _device_number(member: MemberContext) -> str:
 
 def _throttle_settings(device: str, size: int, operations: int) -> Limits:
     """Return the cgroup settings that limit a device to ``size`` bytes and ``operations`` per second. 0 is no limit."""
-    v1 = {f"blkio.throttle.{way}_bps_device": f"{device} {size}" for way in ("read", "write")}
-    v1 |= {f"blkio.throttle.{way}_iops_device": f"{device} {operations}" for way in ("read", "write")}
+    v1 = {f"blkio.throttle.{direction}_bps_device": f"{device} {size}" for direction in ("read", "write")}
+    v1 |= {f"blkio.throttle.{direction}_iops_device": f"{device} {operations}" for direction in ("read", "write")}
     bps, iops = size or "max", operations or "max"
     return {1: v1, 2: {"io.max": f"{device} rbps={bps} wbps={bps} riops={iops} wiops={iops}"}}
 
